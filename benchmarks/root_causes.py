@@ -30,11 +30,11 @@ from tabulate import tabulate
 
 from raftstorm.checkers.history import decode
 from raftstorm.checkers.raft.catalog import INVARIANTS
+from raftstorm.harness.batch.simulation_task import DEFAULTS
 from raftstorm.harness.run.in_memory_check import traces_of, verdict_in_memory
 from raftstorm.harness.run.planning import read_plan
 from raftstorm.harness.simulation import safety
 from raftstorm.harness.simulation.simulate import simulate
-from raftstorm.harness.trials.trial import DEFAULTS
 from raftstorm.node_image.bugs import BUGS
 from raftstorm.results.analysis.cause.disruptions import NEAR_NS
 from raftstorm.results.analysis.cause.evidence import Evidence

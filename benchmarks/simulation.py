@@ -17,9 +17,9 @@ from typing import Final
 from raftstorm.checkers.history import decode
 from raftstorm.checkers.verdict import Verdict, merge
 from raftstorm.harness.options.plan import Plan
+from raftstorm.harness.run.in_memory_check import check_simulated
 from raftstorm.harness.run.planning import read_plan
 from raftstorm.harness.simulation.simulate import Simulated, simulate
-from raftstorm.harness.trials.trial import check_simulated
 
 TARGETS: Final = {100.0: 25.0, 20.0: 50.0}
 

@@ -6,9 +6,10 @@ import sys
 import time
 
 from raftstorm.checkers.history import decode
+from raftstorm.harness.batch.simulation_task import DEFAULTS
+from raftstorm.harness.run.in_memory_check import check_simulated
 from raftstorm.harness.run.planning import read_plan
 from raftstorm.harness.simulation import simulate as simulator
-from raftstorm.harness.trials.trial import DEFAULTS, check_simulated
 
 
 def measure(seed: int) -> tuple[float, float, float]:

@@ -24,14 +24,11 @@ from raftstorm.harness.options.plan import Plan
 from raftstorm.harness.run.progress import Display, Progress, display
 from raftstorm.harness.run.record import RunRecord
 from raftstorm.harness.shrink.replay import variant_search
-from raftstorm.harness.shrink.replay.confirmation import (
-    Baseline,
-    Conclusion,
-    verdict_with,
-)
 from raftstorm.harness.shrink.replay.recorded_build import Confirmation
 from raftstorm.harness.shrink.replay.variant_search import VariantSearch
 from raftstorm.results.analysis.list_verdict import lacks_only_scenarios
+from raftstorm.results.bugs.baseline import Baseline
+from raftstorm.results.bugs.fixes import Conclusion, verdict_with
 
 _WORST_FIRST: Final = (Verdict.INVALID, Verdict.UNKNOWN, Verdict.VALID)
 

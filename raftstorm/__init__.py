@@ -67,7 +67,7 @@ def run(experiment: str | PathLike[str] | None = None, /, **options: Any) -> Run
     from raftstorm.harness.run.interrupts import treat_hangup_as_sigterm
     from raftstorm.harness.run.planning import own_node, plan_with
     from raftstorm.harness.run.progress import quiet_display
-    from raftstorm.harness.shrink.replay.confirmation import stored_baseline
+    from raftstorm.harness.shrink.replay.baselines import stored_baseline
     from raftstorm.outcomes import RunResult
 
     treat_hangup_as_sigterm()

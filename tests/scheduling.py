@@ -30,7 +30,7 @@ IO_BOUND: Final = (
     "tests/harness/backends/compose/test_client_service.py",
     "tests/harness/shrink/real/test_requests.py",
     "tests/end_to_end/test_replay_command.py",
-    "tests/harness/run/real/test_accidents.py",
+    "tests/harness/run/real/test_helper_failures.py",
     "tests/test_wheel.py",
     "tests/harness/run/real/test_server_failures.py",
     "tests/harness/run/real/test_failure_evidence.py",

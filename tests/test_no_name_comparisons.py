@@ -65,7 +65,6 @@ RULES = {
             "harness/simulation/triggers/": {"kill", "pause", "power", "replace"},
             "harness/episodes/": {"clock", "kill", "partition", "pause", "power"},
             "harness/search/real/": {"kill", "pause", "power", "terminate", "membership"},
-            "harness/trials/": {"kill", "pause", "power", "terminate", "membership"},
             # A circumstance of an anomaly, and a key in the list of a search's bugs:
             "results/analysis/triggers.py": {"restart", "power"},
             "harness/search/bug": {"restart", "trigger"},

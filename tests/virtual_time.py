@@ -272,7 +272,7 @@ def _replace_child_processes(patch):
     patch(machine_load, "affordable_jobs", lambda *_, **__: 1)
     for module in (cell_run, search_run):  # its thread has another clock
         patch(module, "watch_load", lambda: nullcontext(bool))
-    for module in ("run.real.recording", "trials.real_trial"):
+    for module in ("run.real.recording", "batch.cluster_task"):
         patch(f"raftstorm.harness.{module}.run_online_checker", lambda *_: asyncio.sleep(0))
 
 

@@ -16,15 +16,15 @@ from typing import Final, Literal
 import msgspec
 
 from benchmarks.mutation.mutants import Mutant
-from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.batch.simulation_task import DEFAULTS, RunWithTrace, SimulationTask, run_simulation
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.node_coverage.node_coverage import NodeCoverage, open_coverage
 from raftstorm.harness.node_loader import load_node_source
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.provenance.git_history import git
 from raftstorm.harness.run.planning import build_experiment
-from raftstorm.harness.trials.trial import DEFAULTS, Trial, TrialOutcome, run_trial
 from raftstorm.results.analysis.failure_signature import Failure, ObservedFailure
+from raftstorm.results.bugs.finished_run import FinishedRun, Outcome
 
 RUN_CPU_LIMIT_S: Final = 25.0
 """About ten times the cost of an average run."""
@@ -75,8 +75,8 @@ def _search(root: Path, mutant: Mutant, seeds: Sequence[int], is_aimed: bool) ->
         outcomes = [*_run_in_child(source, experiments)]
         cpu_s = round(sum(os.times()[2:4]) - sum(before[2:4]), 1)
     reasons = [reason[-300:] for each in outcomes[1:] for reason in filter(None, [each.error, *each.reasons[:1]])]
-    if outcomes and outcomes[-1].findings:
-        last, first = outcomes[-1], outcomes[-1].findings[0]
+    if outcomes and outcomes[-1].unexpected:
+        last, first = outcomes[-1], outcomes[-1].unexpected[0]
         rule = first.failure.rule or first.failure.qualified_checker
         return MutantResult(mutant, "found", len(outcomes) - 1, cpu_s, last.seed, rule, first.text[:300], reasons)
     if len(outcomes) < len(experiments):
@@ -99,7 +99,7 @@ def _commit(source: Path) -> None:
     )
 
 
-def _run_in_child(source: Path, experiments: Sequence[Experiment]) -> Iterator[TrialOutcome]:
+def _run_in_child(source: Path, experiments: Sequence[Experiment]) -> Iterator[FinishedRun]:
     context = multiprocessing.get_context("fork")
     receiver, sender = context.Pipe(duplex=False)
     child = context.Process(target=_run_until_finding, args=(source, experiments, sender), daemon=True)
@@ -120,26 +120,26 @@ def _run_until_finding(source: Path, experiments: Sequence[Experiment], results:
     coverage = open_coverage(source.parent, str(source))
     load_node_source(str(source))
     for number, experiment in enumerate(experiments, start=-1):  # the run without faults is not a search run
-        trial = _aimed(experiment, number, source, coverage) if coverage and number >= 0 else Trial(experiment)
-        limit_s = RUN_CPU_LIMIT_S * (TRACING_FACTOR if trial.is_traced else 1)
+        task = _aimed(experiment, number, source, coverage) if coverage and number >= 0 else SimulationTask(experiment)
+        limit_s = RUN_CPU_LIMIT_S * (TRACING_FACTOR if task.is_traced else 1)
         signal.setitimer(signal.ITIMER_PROF, limit_s)  # its default action ends the process
         try:
-            outcome = run_trial(trial)
+            outcome = run_simulation(task)
         except BadInput as error:  # the mutant refuses valid settings, which also ends `raftstorm explore`
             refusal = ObservedFailure(Failure("", "", "settings", "refused"), str(error))
-            outcome = TrialOutcome(seed=experiment.seed or 0, verdict=Verdict.INVALID, findings=(refusal,))
-        if coverage and outcome.trace:
-            coverage.add(number, trial.experiment, outcome.trace)
+            outcome = FinishedRun(seed=experiment.seed or 0, outcome=Outcome.INVALID, failures=(refusal,))
+        if coverage and isinstance(outcome, RunWithTrace):
+            coverage.add(number, task.experiment, outcome.trace)
         results.send(msgspec.structs.replace(outcome, trace=msgspec.UNSET))
-        if outcome.findings:
+        if outcome.unexpected:
             return
 
 
-def _aimed(experiment: Experiment, number: int, source: Path, coverage: NodeCoverage) -> Trial:
+def _aimed(experiment: Experiment, number: int, source: Path, coverage: NodeCoverage) -> SimulationTask:
     def experiment_with(seed: int) -> Experiment:
         return msgspec.structs.replace(experiment, seed=seed, node_source=str(source))
 
     aim, seed = coverage.aim(), experiment.seed or 0
     if aim.applies_to(number):
         seed = aim.choose_seed(seed, experiment_with)
-    return Trial(experiment_with(seed), is_traced=aim.should_trace(number))
+    return SimulationTask(experiment_with(seed), is_traced=aim.should_trace(number))

@@ -13,11 +13,11 @@ from benchmarks.situations.elections import ElectionDetector
 from benchmarks.situations.leadership import LeadershipDetector
 from benchmarks.situations.logs import LogDetector
 from benchmarks.situations.membership import MembershipDetector
+from raftstorm.harness.batch.simulation_task import DEFAULTS
 from raftstorm.harness.run.planning import read_plan
 from raftstorm.harness.simulation.cluster import CLIENT_PORT, ClientPort, SimulatedCluster
 from raftstorm.harness.simulation.machine import Machine
 from raftstorm.harness.simulation.simulate import simulate
-from raftstorm.harness.trials.trial import DEFAULTS
 from raftstorm.node_image.raft import Role
 
 

@@ -52,6 +52,7 @@ class Task(Protocol):
 
     extra_s            how long it works beyond one run of its experiment, as a search does
     needs_new_process  True if it loads a user's code that another task may have loaded in another version
+    journal            the path of a file to which it appends, and which is of use even if the task does not end
     """
 
     @property

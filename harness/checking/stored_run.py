@@ -23,9 +23,9 @@ from raftstorm.checkers.cluster.progress import ReplicaLag
 from raftstorm.checkers.cluster.silences import NO_RECOVERY
 from raftstorm.checkers.cluster.version_changes import describe_changes, version_changes
 from raftstorm.checkers.cold_data import COLD_DATA, check_cold_data
-from raftstorm.checkers.coverage.accident import Accident
 from raftstorm.checkers.coverage.evidence import assess_run
 from raftstorm.checkers.coverage.fault_coverage import FaultCoverage
+from raftstorm.checkers.coverage.helper_failure import HelperFailure
 from raftstorm.checkers.coverage.liveness import without_overloaded
 from raftstorm.checkers.coverage.promise_records import PromiseAssessment, without_withdrawn
 from raftstorm.checkers.coverage.run_outline import RunOutline
@@ -166,9 +166,9 @@ def check_run(
 def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> tuple[list[Result], ProgressCheck | None]:
     """Returns the results of all checks, in the order in which they are reported."""
     metadata = stored.metadata
-    # After an accident, such as the death of a helper process, the system is no longer to blame for what happens.
-    accident = metadata.accident
-    trusted = accident.evidence_before(stored.recording) if accident else stored.recording
+    # After a helper failure, such as the death of a helper process, the system is no longer to blame for what happens.
+    helper_failure = metadata.accident
+    trusted = helper_failure.evidence_before(stored.recording) if helper_failure else stored.recording
     backend = recorded_backend(metadata)
     missing_files = check_completeness(stored.folder, metadata, backend, stored.recording, stored.damage)
     # The simulator checks recovery and progress itself.
@@ -181,7 +181,7 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> tuple[l
     simulation = msgspec.to_builtins(metadata.simulation)
     results = []
     if metadata.exits is not None:
-        results.append(_check_exits(metadata.exits, trusted, accident, is_truncated=missing_files is not None))
+        results.append(_check_exits(metadata.exits, trusted, helper_failure, is_truncated=missing_files is not None))
     results += _check_polls(stored, trusted)
     results += run_checkers(
         stored.experiment, without_premature_reads, simulation, time_limit_s, jobs, stored.convergence_s
@@ -190,10 +190,10 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> tuple[l
     results += [*_check_durability(results, stored, without_premature_reads, time_limit_s, jobs)]
     if metadata.states is not None:
         results.append(compare_states(_final_states(metadata)))
-    if metadata.replica_reads is not None and not accident:
+    if metadata.replica_reads is not None and not helper_failure:
         results.append(check_replica_reads(metadata.replica_reads, trusted.history))
-    results += _check_cold_data(stored) if not accident else ()
-    failed_disk = accident.disk_of if accident else None
+    results += _check_cold_data(stored) if not helper_failure else ()
+    failed_disk = helper_failure.disk_of if helper_failure else None
     if assertions := [output for output in stored.folder.assertions() if output.node != failed_disk]:
         results.append(check_assertions(assertions, trusted.history.nemesis))
     if real_run is not None:
@@ -206,8 +206,8 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> tuple[l
     results += _check_scenarios(stored, results)
 
     ended_early = incomplete_run_results(metadata.trouble, metadata.interrupted)
-    # An accident comes first, because it explains the other unknown results, and a search prints only one reason.
-    results = [*ended_early, *results] if accident else [*results, *ended_early]
+    # A helper failure comes first, because it explains the other unknown results, and a search prints only one reason.
+    results = [*ended_early, *results] if helper_failure else [*results, *ended_early]
     return (results if missing_files is None else [*results, missing_files]), progress
 
 
@@ -254,13 +254,13 @@ def _check_cold_data(stored: _StoredRun) -> Iterator[Result]:
 
 
 def _check_exits(
-    exits: Sequence[ServerExit], trusted: Recording, accident: Accident | None, *, is_truncated: bool
+    exits: Sequence[ServerExit], trusted: Recording, helper_failure: HelperFailure | None, *, is_truncated: bool
 ) -> Result:
     if is_truncated:  # past the end of a truncated history, a kill looks like a crash
         end_ns = trusted.history.events[-1].time if trusted.history.events else 0
         exits = [each for each in exits if each.time <= end_ns]
-    elif accident:
-        exits = [each for each in exits if each.time < accident.intact_until]
+    elif helper_failure:
+        exits = [each for each in exits if each.time < helper_failure.intact_until]
     return check_exits(exits, trusted.history.nemesis, trusted.logs)
 
 

@@ -16,6 +16,7 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness import node_loader
 from raftstorm.harness.backends.selection import is_simulator
 from raftstorm.harness.batch.executors import local_executor
+from raftstorm.harness.batch.simulation_task import DEFAULTS
 from raftstorm.harness.cli.app import EXIT_INTERRUPTED
 from raftstorm.harness.cli.batch_options import connect_workers, jobs_option, require_positive, workers_option
 from raftstorm.harness.cli.options import EXIT_CODES, MINUTES, debug_option, json_option
@@ -32,14 +33,13 @@ from raftstorm.harness.provenance.stored_code import require_trusted
 from raftstorm.harness.run.naming import MAX_SEED
 from raftstorm.harness.run.planning import build_experiment
 from raftstorm.harness.search.explorer import Explorer
-from raftstorm.harness.search.real.retrial import last_search
+from raftstorm.harness.search.real.earlier_bugs import last_search
 from raftstorm.harness.search.real.run_search import local_clusters, remote_clusters
+from raftstorm.harness.search.real.space import read_space
 from raftstorm.harness.search.search_limits import SearchLimits, read_limits
 from raftstorm.harness.search.search_page import write_search_page
 from raftstorm.harness.search.search_store import ROOT, SearchSettings, SearchStore, create_search, open_search
 from raftstorm.harness.search.strategy import SHOWN_DEFAULTS, varied_options
-from raftstorm.harness.trials.space import read_space
-from raftstorm.harness.trials.trial import DEFAULTS
 from raftstorm.results.storage.masking import secret_parameters
 from raftstorm.results.storage.replay_command import explicit_options
 from raftstorm.results.views.contained import contained
@@ -179,8 +179,8 @@ def _report(session: Session, as_json: bool) -> None:
     if as_json:
         echo_json(summary | {"errors": errors})
     if session.verdict is not Verdict.INVALID:
-        if session.explorer.journal_error:
-            raise CannotRun(session.explorer.journal_error)
+        if session.explorer.stop_reason:
+            raise CannotRun(session.explorer.stop_reason)
         if session.interrupted:
             raise click.exceptions.Exit(EXIT_INTERRUPTED)
     raise click.exceptions.Exit(EXIT_CODES[session.verdict])

@@ -19,6 +19,7 @@ from raftstorm.harness.backends.selection import is_simulator
 from raftstorm.harness.batch.executors import local_executor
 from raftstorm.harness.batch.pool import Pool
 from raftstorm.harness.batch.progress import show_progress
+from raftstorm.harness.batch.simulation_task import DEFAULTS, SimulationTask, simulation_pool
 from raftstorm.harness.cli.batch_options import require_positive, simulation_jobs_option
 from raftstorm.harness.cli.options import MINUTES, debug_option, json_option, results_option
 from raftstorm.harness.cli.output import echo, echo_json
@@ -28,11 +29,12 @@ from raftstorm.harness.options.experiment import Experiment, run_command
 from raftstorm.harness.options.plan import create_plan
 from raftstorm.harness.options.plugin_selection import ALL, USUAL
 from raftstorm.harness.plugins.system import Bug
+from raftstorm.harness.run.finished_run import finished_run
 from raftstorm.harness.run.planning import read_plan
 from raftstorm.harness.run.progress import Progress, display, start_stopwatch
 from raftstorm.harness.search.bug_detection_benchmark import BugResult, Hunt, HuntSettings, HuntStore, result_json
 from raftstorm.harness.search.strategy import SHOWN_DEFAULTS, varied_options, with_choices
-from raftstorm.harness.trials.trial import DEFAULTS, Trial, TrialOutcome, findings_in, trial_runner
+from raftstorm.results.bugs.finished_run import FinishedRun
 from raftstorm.results.storage.store import create
 
 STORES: Final = Path("results/hunts")
@@ -146,7 +148,7 @@ def _run(hunt: Hunt, bugs: Sequence[str | None], jobs: int | None, requested_fau
         show_progress("hunting") as progress,
         local_executor(1 if on_docker else jobs) as executor,
     ):
-        runner = Pool(executor, partial(_run_on_docker, requested_faults)) if on_docker else trial_runner(executor)
+        runner = Pool(executor, partial(_run_on_docker, requested_faults)) if on_docker else simulation_pool(executor)
         for result in hunt.run(bugs, runner, progress):
             finished += 1
             columns = zip(HEADERS[1:], _row(result)[1:], strict=True)
@@ -154,11 +156,11 @@ def _run(hunt: Hunt, bugs: Sequence[str | None], jobs: int | None, requested_fau
     return finished
 
 
-def _run_on_docker(requested_faults: tuple[str, ...], trial: Trial) -> TrialOutcome:
-    """Executes a trial as a stored run."""
+def _run_on_docker(requested_faults: tuple[str, ...], task: SimulationTask) -> FinishedRun:
+    """Executes a run as a stored run."""
     from raftstorm.harness.run import execute  # `raftstorm bugs` starts faster without it
 
-    experiment, seed = trial.experiment, trial.experiment.seed
+    experiment, seed = task.experiment, task.experiment.seed
     assert seed is not None
     cpu_started_s = time.process_time()
     requested = msgspec.structs.replace(experiment, nemesis=requested_faults)
@@ -168,20 +170,12 @@ def _run_on_docker(requested_faults: tuple[str, ...], trial: Trial) -> TrialOutc
     with display(Progress(now_s=start_stopwatch())) as output:
         output.echo(f"run {folder.name}, seed {seed}, in {folder.path}")
         try:
-            verdict = execute.execute_run(plan, folder, output, keep_data=True).content
+            verdict = execute.execute_run(plan, folder, output, keep_data=True).details
         except BaseException:
             folder.discard_if_empty()
             raise
-    unknown = [result for result in verdict["checkers"] if result["verdict"] == Verdict.UNKNOWN]
-    return TrialOutcome(
-        number=trial.number,
-        seed=seed,
-        verdict=Verdict(verdict["verdict"]),
-        findings=findings_in(verdict) if verdict["verdict"] == Verdict.INVALID else (),
-        reasons=tuple(f"{result['checker']}: {result.get('reason')}" for result in unknown),
-        cpu_s=round(time.process_time() - cpu_started_s, 3),  # the harness only, without the nodes
-        faults={fault["kind"]: fault["effective"] for fault in verdict["faults"]},
-    )
+    cpu_s = round(time.process_time() - cpu_started_s, 3)  # the harness only, without the nodes
+    return msgspec.structs.replace(finished_run(verdict), number=task.number, seed=seed, cpu_s=cpu_s)
 
 
 def _report(experiment: Experiment, path: Path, results: Sequence[BugResult], finished: int, as_json: bool) -> None:

@@ -15,8 +15,8 @@ from raftstorm.harness.cli.output import echo
 from raftstorm.harness.cli.run import RunSession, command_again
 from raftstorm.harness.cli.run_options import RunCommand, given_options, run_options
 from raftstorm.harness.options.experiment import OPTIONS
+from raftstorm.harness.shrink.replay.baselines import baselines_of
 from raftstorm.harness.shrink.replay.comparison import compare_replays
-from raftstorm.harness.shrink.replay.confirmation import baselines_of
 from raftstorm.harness.shrink.replay.locate import locate_run
 from raftstorm.harness.shrink.replay.planning import plan_replay
 from raftstorm.harness.shrink.replay.variant_planning import plan_search

@@ -27,18 +27,15 @@ from raftstorm.harness.options.loading import normalize, override, read_experime
 from raftstorm.harness.options.plan import Plan
 from raftstorm.harness.run.planning import plan_with
 from raftstorm.harness.run.record import RunRecord
+from raftstorm.harness.shrink.replay.baselines import distinct_failures, stored_baseline
 from raftstorm.harness.shrink.replay.comparison import Comparison, compare_replays, with_answers, with_search
-from raftstorm.harness.shrink.replay.confirmation import (
-    MAX_RUNS,
-    Baseline,
-    distinct_failures,
-    stored_baseline,
-)
+from raftstorm.harness.shrink.replay.confirmation import MAX_RUNS
 from raftstorm.harness.shrink.replay.recorded_build import MAX_MINUTES
 from raftstorm.harness.shrink.replay.variant_search import VariantSearch
 from raftstorm.harness.shrink.result import NotReproduced
 from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.analysis.list_verdict import failing_parts
+from raftstorm.results.bugs.baseline import Baseline
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.replay_command import command_for, replay_command
 from raftstorm.results.storage.run_info import RunInfo

@@ -25,10 +25,12 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness import node_loader
 from raftstorm.harness.batch.executors import Executor
 from raftstorm.harness.batch.progress import BatchProgress, show_progress
+from raftstorm.harness.batch.simulation_task import SimulationTask, simulation_pool
 from raftstorm.harness.episodes.space import SearchSpace
 from raftstorm.harness.options.experiment import Experiment, run_command
 from raftstorm.harness.options.plan import create_plan
 from raftstorm.harness.plugins.node.trigger_steps import FOCUSES, PROTOCOLS
+from raftstorm.harness.run.execute import store_simulation
 from raftstorm.harness.search.bug_entries import BugEntry, bug_entries, list_lines, not_seen_again
 from raftstorm.harness.search.expected_counts import ExpectedCount, count_expected
 from raftstorm.harness.search.explorer import Explorer
@@ -40,10 +42,11 @@ from raftstorm.harness.search.real.survey_results import survey_table
 from raftstorm.harness.search.search_limits import DEFAULT_MINUTES, SearchLimits, saving_limits
 from raftstorm.harness.search.search_store import SearchStore
 from raftstorm.harness.search.strategy import with_choices
-from raftstorm.harness.trials.trial import Trial, TrialOutcome, store_simulation, trial_runner
 from raftstorm.results.analysis.change_coverage import ChangeCoverage
 from raftstorm.results.analysis.expected_patterns import no_fault_warning
+from raftstorm.results.analysis.same_failure import restore_groups
 from raftstorm.results.analysis.triggers import describe
+from raftstorm.results.bugs.finished_run import FinishedRun
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.replay_command import explicit_options, replay_command
 from raftstorm.results.storage.store import create
@@ -119,7 +122,7 @@ class Session(ABC):
     def _hints(self) -> Iterator[str]: ...
 
     @abstractmethod
-    def _run_command(self, outcome: TrialOutcome) -> str | None:
+    def _run_command(self, outcome: FinishedRun) -> str | None:
         """Returns the command that repeats one run."""
 
     def run(self, limits: SearchLimits) -> None:
@@ -147,7 +150,7 @@ class Session(ABC):
             kept += items()
         return kept
 
-    def _first_stored_run(self, outcomes: Iterable[TrialOutcome]) -> Path | None:
+    def _first_stored_run(self, outcomes: Iterable[FinishedRun]) -> Path | None:
         paths = (self.store.kept_run(self.store.run_name(each)) for each in outcomes)
         return next(filter(None, paths), None)
 
@@ -171,8 +174,8 @@ class Session(ABC):
         yield from self._part("the hints", self._hints)
         yield from self._part("the expected failures", self._expected_summary)
         yield f"{', '.join(self._statistics())}, {self.seconds:.0f} s"
-        if self.explorer.journal_error:
-            yield f"stopped early: {self.explorer.journal_error}"
+        if self.explorer.stop_reason:
+            yield f"stopped early: {self.explorer.stop_reason}"
         if self.interrupted:
             yield f"interrupted: {self.interrupted}"
         flags = self._repeated_flags()
@@ -256,13 +259,13 @@ class Session(ABC):
             members = bug.to_json(self.store)
         return members
 
-    def _failure_json(self, outcome: TrialOutcome) -> dict[str, Any]:
+    def _failure_json(self, outcome: FinishedRun) -> dict[str, Any]:
         path = self._first_stored_run([outcome])
         return {
             "seed": outcome.seed,
             "fork": outcome.fork,
             "digest": outcome.digest,
-            "anomalies": findings_json(outcome.findings),
+            "anomalies": findings_json(outcome.unexpected),
             "run": str(path) if path else None,
             "command": self._run_command(outcome),
         }
@@ -291,8 +294,8 @@ class SimulatedSession(Session):
             *self._statistics(),
         ]
         with node_loader.use_node_source(self.experiment), self.executor:
-            for trial, outcome in explorer.explore(trial_runner(self.executor), progress, max_runs):
-                self._store_failure(trial, outcome, progress)
+            for task, outcome in explorer.explore(simulation_pool(self.executor), progress, max_runs):
+                self._store_failure(task, outcome, progress)
 
     def _failure_summary(self, bugs: Sequence[BugEntry]) -> Iterator[str]:
         for bug in bugs:
@@ -307,13 +310,15 @@ class SimulatedSession(Session):
         # A failing run without faults may have had no operations either, and `shrink` refuses such a run.
         return self._first_stored_run(outcome for outcome in self.explorer.totals.failures if outcome.faults)
 
-    def _store_failure(self, trial: Trial, outcome: TrialOutcome, progress: BatchProgress) -> None:
-        progress.echo(f"seed {outcome.seed} failed: {'; '.join(group.title for group in outcome.groups)}")
+    def _store_failure(self, task: SimulationTask, outcome: FinishedRun, progress: BatchProgress) -> None:
+        progress.echo(
+            f"seed {outcome.seed} failed: {'; '.join(group.title for group in restore_groups(outcome.unexpected))}"
+        )
         try:
-            # The trial ran in memory, so storing it means simulating it again.
+            # The run ran in memory, so storing it means simulating it again.
             path = self.store.run_path(outcome)
             folder = create(path.parent, path.name)
-            store_simulation(create_plan(trial.experiment), folder)
+            store_simulation(create_plan(task.experiment), folder)
             if folder.run()["simulation"]["digest"] != outcome.digest:
                 progress.echo(
                     f"warning: seed {outcome.seed} behaved differently when repeated; it is not deterministic"
@@ -337,7 +342,7 @@ class SimulatedSession(Session):
         if is_unknown and not self.experiment.swarm and workloads > 1:
             yield f"hint: {workloads} workloads share each run; select fewer with --workload, or raise --rate"
 
-    def _run_command(self, outcome: TrialOutcome) -> str:
+    def _run_command(self, outcome: FinishedRun) -> str:
         experiment = with_choices(self.experiment, outcome.seed, outcome.choices)
         return run_command(msgspec.structs.replace(experiment, fork=outcome.fork))
 
@@ -387,7 +392,7 @@ class RealSession(Session):
     def _survey(self) -> SurveyTable | None:
         totals = self.explorer.totals
         with contained("the survey", self.errors.add):
-            return survey_table(self.store, [*totals.failures, *(run for run in totals.real if not run.findings)])
+            return survey_table(self.store, [*totals.failures, *(run for run in totals.real if not run.unexpected)])
         return None
 
     def _verdict_summary(self) -> Iterator[str]:
@@ -405,7 +410,7 @@ class RealSession(Session):
     def _hints(self) -> Iterator[str]:
         if avoided := avoided_in(self.explorer.totals.real):
             yield f"avoided, and so hardly tested: {plain('; '.join(avoided), 1200)}"
-        if forms := [run.forms for run in self.explorer.totals.real if run.forms]:
+        if forms := [run.form_coverage for run in self.explorer.totals.real if run.form_coverage]:
             yield f"forms: {plain(describe_search(forms), 600)}"
         runs = [*self.explorer.totals.real, *self.explorer.totals.scenario_runs]
         if unchecked := never_checked([run.promises for run in runs]):
@@ -438,7 +443,7 @@ class RealSession(Session):
         if unmatched := [repr(count.pattern) for count in counts if not count.outcomes]:
             yield f"expected {', '.join(unmatched)}: matched nothing"
 
-    def _describe_runs(self, circumstance: str, outcomes: Sequence[TrialOutcome]) -> str:
+    def _describe_runs(self, circumstance: str, outcomes: Sequence[FinishedRun]) -> str:
         """Returns words such as "after a failover in 3 runs (PATH)"."""
         when = f"{describe(circumstance)} " if circumstance else ""
         path = self._first_stored_run(outcomes)
@@ -457,15 +462,17 @@ class RealSession(Session):
     def _to_shrink(self) -> Path | None:
         """Returns the reproducer of the clearest of the bugs that have no short schedule."""
         unreduced = [bug for bug in self._save_and_list_bugs() if not bug.schedule]
-        unreduced.sort(key=lambda bug: bug.sightings[0].obscurity)
+        unreduced.sort(key=lambda bug: bug.observations[0].obscurity)
         return next(filter(None, (bug.unreduced_file(self.store) for bug in unreduced)), None)
 
-    def _run_command(self, outcome: TrialOutcome) -> str | None:
+    def _run_command(self, outcome: FinishedRun) -> str | None:
         return replay_command(path) if (path := self._first_stored_run([outcome])) else None
 
     def to_json(self) -> dict[str, Any]:
         reached = msgspec.to_builtins(add_up(self.explorer.totals.real))
-        avoided = sorted({label for run in self.explorer.totals.real if run.reach for label in run.reach.avoided})
+        avoided = sorted(
+            {label for run in self.explorer.totals.real if run.main_phase for label in run.main_phase.avoided}
+        )
         facts = {"tested": self.tested, "reached": reached, "avoided": avoided, "warnings": self._warnings()}
         facts["scenarios"] = msgspec.to_builtins(checklist(self.space.scenarios, self.explorer.totals.scenario_runs))
         facts["not_seen_again"] = self._not_seen_again()

@@ -25,19 +25,20 @@ from raftstorm.harness.options.loading import read_experiment
 from raftstorm.harness.options.plan import Plan
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.schedules.writing import toml
+from raftstorm.harness.shrink.real.attempt import UNCONFIRMED
 from raftstorm.harness.shrink.real.candidate import Schedule
 from raftstorm.harness.shrink.real.recording import main_failure
 from raftstorm.harness.shrink.real.search import STRICT_ONLY, RealShrinker, Shrunk
 from raftstorm.harness.shrink.real.settings import settings_of
 from raftstorm.harness.shrink.real.shrunk_run import ShrunkRun, shrink_real_run
-from raftstorm.harness.shrink.real.trials import UNCONFIRMED
-from raftstorm.harness.shrink.replay.confirmation import MEASURED_RUNS, stored_baseline
+from raftstorm.harness.shrink.replay.baselines import stored_baseline
+from raftstorm.harness.shrink.replay.confirmation import MEASURED_RUNS
 from raftstorm.harness.shrink.result import NotReproduced, OtherFailure, result_name
 from raftstorm.harness.shrink.simulated.shrunk_run import ShrunkSimulation, shrink_simulation
 from raftstorm.harness.shrink.stored_plan import load_plan
 from raftstorm.results.analysis.failure_signature import ObservedFailure, failure_title
 from raftstorm.results.analysis.list_verdict import failing_parts
-from raftstorm.results.analysis.same_failure import sightings_in
+from raftstorm.results.analysis.same_failure import observations_in
 from raftstorm.results.analysis.sent_requests import describe_forms
 from raftstorm.results.analysis.transcript import PROGRAM
 from raftstorm.results.nightly.artifacts import REPRODUCER, portable_path
@@ -121,7 +122,7 @@ def _failure_of(reproducer: Path) -> ObservedFailure:
     baseline = stored_baseline(read_experiment(str(reproducer))[1].content, str(reproducer))
     if baseline is None or not (reproducer.parent / "run.json").exists():
         raise BadInput(f"{reproducer} is not a reproducer in the directory of its run: run it, and shrink that run.")
-    return baseline.sighting
+    return baseline.observation
 
 
 def _report_simulated(source: RunFolder, shrunk: ShrunkSimulation, as_json: bool) -> dict[str, Any]:
@@ -209,7 +210,7 @@ def _failure_json(observed: ObservedFailure, run: Path) -> dict[str, str]:
 
 
 def _mention_other_forms(source: RunFolder, shrunk: Shrunk, as_json: bool) -> None:
-    used = (each.forms for each in sightings_in(source.stored_verdict()))
+    used = (each.forms for each in observations_in(source.stored_verdict()))
     if other := next((forms for forms in used if forms and not {*shrunk.needed_forms} <= {*forms}), None):
         command = f"{replay_command(source.path, command='shrink')} --forms {shlex.quote(','.join(other))}"
         echo(f"An anomaly with {describe_forms(other)} may be another bug:\n  {command}", err=as_json)
@@ -221,7 +222,7 @@ def _real_summary(
     if not shrunk.schedule.scenarios:
         yield from _what_is_left(before, shrunk, shrinker, folder, replay)
     failure = shrunk.example.reproductions[0]
-    yield f"{failure.sighting.description}: {failure.listed.text}"
+    yield f"{failure.observation.description}: {failure.listed.text}"
     yield f"  {portable_path(folder.path / BUG_REPORT)}"
     if shrunk.standalone and shrunk.standalone.program:
         yield f"  {portable_path(folder.path / PROGRAM)}"
@@ -236,7 +237,7 @@ def _what_is_left(
     before: Schedule, shrunk: Shrunk, shrinker: RealShrinker, folder: RunFolder, replay: Plan
 ) -> Iterator[str]:
     yield str(before)
-    yield f"  -> {shrunk.schedule}, in {plural(len(shrinker.trials), 'run')}"
+    yield f"  -> {shrunk.schedule}, in {plural(len(shrinker.attempts), 'run')}"
     script = shrunk.schedule.script
     if script.episodes or len(script.faults) > MAX_LISTED_FAULTS:
         yield f"     {plain(shrunk.schedule.recipe, 2000)}: {shrunk.rate.of_schedule}"
@@ -289,7 +290,7 @@ def _real_json(
         "schedule": None if shrunk.schedule.script == Script() else str(folder.path / SCHEDULE),
         "experiment": str(folder.path / REPRODUCER),
         "seed": shrinker.template.experiment.seed,
-        "runs": len(shrinker.trials),
+        "runs": len(shrinker.attempts),
         "incomplete": shrinker.caveat,
         "before": size(before),
         "after": size(shrunk.schedule),

@@ -61,7 +61,7 @@ def trigger(*steps: dict[str, Any]) -> Inject:
     return Inject("trigger", exact={STEPS: list(steps), "optional": True})
 
 
-def strike(on: str, action: str, seconds: float = BRIEF_S, **keys: Any) -> dict[str, Any]:
+def trigger_step(on: str, action: str, seconds: float = BRIEF_S, **keys: Any) -> dict[str, Any]:
     """Returns one step of a trigger: at the event `on`, perform `action` for `seconds`."""
     return {"on": on, "do": action, "for": round(seconds, 3), **keys}
 
@@ -72,7 +72,7 @@ class Background(NamedTuple):
     max_rate: float = inf
     """The load is limited to this, except where an episode needs more."""
     is_idle: bool = False
-    """The load pauses around each strike of compositions.py."""
+    """The load pauses around each fault of compositions.py."""
     has_latency: bool = False
     """On slow links, a fault can fall between a request and its reply."""
     full_rate: float = 0.0
@@ -263,7 +263,7 @@ class RunContext:
             sizes = {ALL: size, "rolling": size, MAJORITY: max(majority(size), size - 1), MINORITY: (size - 1) // 2}
             return max(1, (sizes | dict.fromkeys((FOLLOWERS, "others"), size - 1)).get(name.rpartition("-")[2], 1))
 
-        if fault.actions:  # each strike hits its target, or else one of the nodes that the first one watches
+        if fault.actions:  # each step hits its target, or else one of the nodes that the first one watches
             watched = 1 if (node := details[STEPS][0].get("node", "any")) in ("any", "absent") else min(1, count(node))
             targets = [step.get("target", "node") for step in details[STEPS] if crashes(self.space.actions[step["do"]])]
             return sum(watched if target == "node" else count(target) for target in targets)

@@ -4,7 +4,7 @@ A *label* describes a set of episodes, and a run that avoids a label plays none 
 levels, such as these:
 
     EXACT    "power when a node is about to sync vote", or the episode's name
-    SIMILAR  "any strike when a node is about to sync vote", or "power faults on the leader"
+    SIMILAR  "any action when a node is about to sync vote", or "power faults on the leader"
     KIND     "power faults"
 """
 
@@ -45,7 +45,9 @@ def blamed_labels_of(episode: Episode) -> dict[str, int]:
     blamed = []
     for fault in episode.faults:
         is_trigger = bool(fault.actions)
-        if episode.strike_labels and not is_trigger:  # this fault only brings about the event that is struck at
+        if (
+            episode.trigger_labels and not is_trigger
+        ):  # this fault only brings about the event that the trigger waits for
             continue
         actions = _actions_of(fault)
         if actions[0].name in DISK_ERRORS:  # the kill that follows only shows the damage
@@ -70,9 +72,9 @@ def _actions_of(fault: Inject) -> list[_Action]:
 
 
 def _episode_labels(episode: Episode, actions: Iterable[_Action]) -> dict[str, int]:
-    if episode.strike_labels:
-        this_strike, any_strike = episode.strike_labels
-        levels = {this_strike: EXACT, any_strike: SIMILAR}
+    if episode.trigger_labels:
+        this_action, any_action = episode.trigger_labels
+        levels = {this_action: EXACT, any_action: SIMILAR}
     else:
         levels = {episode.name: EXACT}
     levels |= _action_labels(actions)

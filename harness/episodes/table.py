@@ -3,7 +3,7 @@
 A `Row` is one experiment. Its steps (nemesis/program.py) are faults to inject or `Heal`, time to let pass, and
 conditions to wait for, such as `timing.failed_over`. Faults that are still active at the end are healed then.
 
-A `trigger` is a fault made of steps. Each `strike(event, action, seconds)` waits for an event and then acts. The
+A `trigger` is a fault made of steps. Each `trigger_step(event, action, seconds)` waits for an event and then acts. The
 events APPLIED and HEALED are the start and end of the previous action. ABSENT is a node that a fault has taken away.
 
 A row `needs` some properties, and is played in every role that has them. Most need a leader.
@@ -21,8 +21,6 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import Final, NamedTuple
 
-import msgspec
-
 from raftstorm.checkers.cluster.roles import Has, Role
 from raftstorm.checkers.faults.effects import Effect
 from raftstorm.harness.episodes.context import (
@@ -32,8 +30,8 @@ from raftstorm.harness.episodes.context import (
     isolate,
     outage,
     single_fault,
-    strike,
     trigger,
+    trigger_step,
 )
 from raftstorm.harness.episodes.space import NO_ROLE, effects_of_kind, role_of_variant
 from raftstorm.harness.episodes.timing import CALIBRATION_S, MAX_WRITING_S
@@ -43,6 +41,7 @@ from raftstorm.harness.nemesis.program import Episode, ProgramStep, Sleep, Steps
 from raftstorm.harness.nemesis.targets import ALL
 from raftstorm.harness.plugins.fault import stage_of
 from raftstorm.harness.plugins.node.trigger_steps import ABSENT, APPLIED, HEALED
+from raftstorm.results.bugs.main_phase import Cell
 
 TIMERS_S: Final = 3.0
 """This outlasts a short lease or session."""
@@ -59,24 +58,6 @@ CUT_DELAY_S: Final = 0.15
 SKEWED_S: Final = 1.5
 SLOW_FAILOVER: Final = "take the leader away"
 """The episode that waits longer for a failover than the survey does."""
-
-
-class Cell(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A position in the survey's table (survey.py), and the name of the episode that fills it."""
-
-    role: str
-    column: str
-    episode: str
-    called: str = ""
-    """If set, the row is the connection from `role` to this role."""
-    target: str = ""
-    """Which of the role's nodes are hit, if it has several."""
-    is_required: bool = True
-    """False for a deeper episode, without which the survey is still complete."""
-
-    @property
-    def key(self) -> tuple[str, str, str]:
-        return self.role, self.called, self.column
 
 
 class Row(NamedTuple):
@@ -138,8 +119,8 @@ def _late_delivery(context: RunContext) -> Steps:
 def _stall_and_isolate(context: RunContext) -> Steps:
     """A leader that is waiting for its disk may not get to step down."""
     seconds = context.timing.outage_s
-    stall = strike("disk sync *", "stall", seconds + 0.5, node="leader")
-    return [trigger(stall, strike(APPLIED, "isolate", seconds)), context.timing.fired]
+    stall = trigger_step("disk sync *", "stall", seconds + 0.5, node="leader")
+    return [trigger(stall, trigger_step(APPLIED, "isolate", seconds)), context.timing.fired]
 
 
 def _second_failover(context: RunContext) -> Steps:
@@ -169,7 +150,7 @@ def _lag_then_lead(kind: str, context: RunContext) -> Steps:
 def _interrupted_recovery(context: RunContext) -> Steps:
     """A follower crashes again and again while it catches up, each time at another sync. The others keep serving."""
     away = context.any_outage(context.any_follower(), ("partition", "kill", "power"))
-    power_failures = [strike("disk sync", "power", node=ABSENT)] * RECOVERY_POWER_FAILURES
+    power_failures = [trigger_step("disk sync", "power", node=ABSENT)] * RECOVERY_POWER_FAILURES
     chain = trigger(*power_failures)
     return [away, *context.missed_writes(), chain, Sleep(ARMING_S), Heal(away.id), context.timing.fired]
 
@@ -177,9 +158,9 @@ def _interrupted_recovery(context: RunContext) -> Steps:
 def _power_off_in_turn(context: RunContext) -> Steps:
     """Two followers lose what they had not synced, and must then continue without the leader."""
     chain = trigger(
-        strike("disk sync *", "power", 1.0, node="follower"),
-        strike("disk sync *", "power", 0.2, node="follower"),
-        strike(APPLIED, "power", 1.0 + context.timing.outage_s, target="others"),
+        trigger_step("disk sync *", "power", 1.0, node="follower"),
+        trigger_step("disk sync *", "power", 0.2, node="follower"),
+        trigger_step(APPLIED, "power", 1.0 + context.timing.outage_s, target="others"),
     )
     return [chain, context.timing.fired]
 
@@ -187,9 +168,9 @@ def _power_off_in_turn(context: RunContext) -> Steps:
 def _failed_sync(context: RunContext) -> Steps:
     """The restarted server reads data that is only in the page cache, and loses it in the power failure."""
     chain = trigger(
-        strike("disk sync *", "eio", node=context.role.name if context.space.roles else "any"),
-        strike(HEALED, "kill"),
-        strike(HEALED, "power", after=context.timing.outage_s),
+        trigger_step("disk sync *", "eio", node=context.role.name if context.space.roles else "any"),
+        trigger_step(HEALED, "kill"),
+        trigger_step(HEALED, "power", after=context.timing.outage_s),
     )
     return [chain, Sleep(context.timing.outage_s), context.timing.fired]
 

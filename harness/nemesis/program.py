@@ -57,9 +57,9 @@ class Episode:
     """The group of similar episodes that it belongs to."""
     choices: tuple[str, ...] = field(default=(), compare=False)
     """Identifies the entry of a table that it comes from."""
-    strike_labels: tuple[str, str] | None = field(default=None, compare=False)
+    trigger_labels: tuple[str, str] | None = field(default=None, compare=False)
     """If it acts at an event, a narrow and a wide description of that (episodes/labels.py), such as
-    ("kill when a node is elected", "any strike when a node is elected")."""
+    ("kill when a node is elected", "any action when a node is elected")."""
     took_s: float = field(default=1.0, compare=False)
     """How long it takes with its waits, if a run has shown that."""
 

@@ -39,8 +39,9 @@ from raftstorm.harness.nightly.shrinking import replay_of
 from raftstorm.harness.provenance.git_history import changed_files, commits_to_test, parents, subject_of
 from raftstorm.results.analysis.failure_signature import FailureGroup
 from raftstorm.results.analysis.rates import RISK, clean_runs_needed
+from raftstorm.results.bugs.finished_run import Outcome
 from raftstorm.results.nightly.comparison import CurrentFailure, Status
-from raftstorm.results.nightly.journal_entry import BUILD, Bisection, JournalEntry, Outcome, fair_sample
+from raftstorm.results.nightly.journal_entry import BUILD, Bisection, CellRun, fair_sample
 from raftstorm.results.nightly.reader import BISECTION_LINES, BISECTIONS, NightlyResult
 from raftstorm.results.nightly.versions import SHORT, commits_between
 
@@ -252,7 +253,7 @@ class _Search:
         return not self.out_of_time
 
 
-def _shows(entry: JournalEntry, group: FailureGroup) -> bool | None:
+def _shows(entry: CellRun, group: FailureGroup) -> bool | None:
     """Returns whether a run shows the failure, or None if it is no evidence either way."""
     if group.primary.checker != BUILD:
         return entry.shows(group) if entry.could_show(group) else None

@@ -1,42 +1,39 @@
-"""Converts the verdict of a run, or the error that prevented one, into a journal entry."""
+"""Adds to a finished run what only a night knows: its cell, the version that it tested, and what it replayed."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
-import msgspec
+from msgspec.structs import asdict, replace
 
 from raftstorm.checkers.coverage.fault_coverage import FaultCoverage
-from raftstorm.checkers.overload import OVERLOADED
-from raftstorm.checkers.promises import were_checked
-from raftstorm.checkers.raft.scenario_log import suspected_in
 from raftstorm.checkers.servers import assertions
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.nightly.plan import PlannedRun
-from raftstorm.harness.nightly.shared_fixes import with_shared_evidence
 from raftstorm.harness.node_coverage.tracing import Trace
 from raftstorm.harness.options.experiment import run_command
-from raftstorm.harness.shrink.replay.confirmation import attempt_of
-from raftstorm.harness.trials import trial
-from raftstorm.harness.trials.witnesses import needs_of, witness_of
+from raftstorm.harness.run.finished_run import finished_run, was_overloaded
+from raftstorm.harness.shrink.replay.attempts import record_night_attempt
+from raftstorm.harness.shrink.replay.baselines import baseline_in
 from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, ObservedFailure
-from raftstorm.results.analysis.fix_evidence import Needs, Witness, missing_evidence
 from raftstorm.results.analysis.likeness import (
-    Likeness,
     Repeats,
     is_same,
     may_be_same,
 )
 from raftstorm.results.analysis.metrics import extract_metrics
-from raftstorm.results.analysis.same_failure import failure_groups, flatten_groups, sightings_in, signatures
+from raftstorm.results.analysis.same_failure import flatten_groups, observations_in
 from raftstorm.results.analysis.triggers import circumstances_of, narrowest
-from raftstorm.results.nightly.journal_entry import BUILD, JournalEntry, Outcome, ShortSchedule
+from raftstorm.results.bugs.baseline import Baseline, missing_evidence
+from raftstorm.results.bugs.finished_run import FinishedRun, Outcome
+from raftstorm.results.bugs.short_schedule import ShortSchedule
+from raftstorm.results.nightly.journal_entry import BUILD, CellRun
 from raftstorm.results.nightly.reproductions import separate_expected
 from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.store import RunFolder
-from raftstorm.results.storage.stored_verdict import StoredVerdict, decode_verdict
+from raftstorm.results.storage.stored_verdict import CheckerResult, StoredVerdict
 from raftstorm.results.storage.untrusted_values import plain
 
 MAX_REASON_LENGTH: Final = 1200
@@ -44,114 +41,73 @@ START_FAILURES: Final = {"build": "build-fails", "start": "server-does-not-start
 """The kind of failure for each stage of `StartFailed`."""
 
 
-class RunResult(NamedTuple):
-    entry: JournalEntry
-    outcomes: tuple[trial.TrialOutcome, ...] = ()
+class TaskResult(NamedTuple):
+    entry: CellRun
+    outcomes: tuple[FinishedRun, ...] = ()
     """The new runs of a search."""
     search_page: bytes = b""
-    further: tuple[JournalEntry, ...] = ()
+    further: tuple[CellRun, ...] = ()
     """The entries of the other runs that a search has kept, or that played the scenarios after a violation."""
     was_interrupted: bool = False
     trace: Trace | None = None
 
 
-def _why_unknown(verdict: Mapping[str, Any]) -> list[str]:
-    unknown = [each for each in verdict["checkers"] if each.get("reason") and each.get("verdict") != Verdict.VALID]
-    return [f"{each['checker']}: {each['reason']}" for each in unknown]
-
-
 def verdict_entry(
-    run: PlannedRun,
-    verdict: Mapping[str, Any],
-    folder: RunFolder | None = None,
-    *,
-    error: str = "",
-) -> JournalEntry:
+    run: PlannedRun, verdict: StoredVerdict, folder: RunFolder | None = None, *, error: str = ""
+) -> CellRun:
     """Creates the entry for a checked run. Only one on real nodes has a `folder`. Raises StoreError.
 
     `error` describes a harness error that occurred during it."""
-    outcome, reasons = _classify(verdict, error), []
-    if outcome not in (Outcome.VALID, Outcome.INVALID):
-        reasons = [error] if error and outcome is not Outcome.STARVED else _why_unknown(verdict)
-
-    metadata = RunInfo(options={"system": run.tested.system})
-    stored = decode_verdict(verdict)
-    groups = failure_groups(metadata, stored)
-    circumstances = []  # pairs of a failure's primary symptom and what it came after
-    for position, symptom in signatures(metadata, stored).items():
-        circumstance = narrowest(circumstances_of(stored.anomalies[position]))
-        if circumstance and any(group.primary == symptom for group in groups):
-            circumstances.append((symptom, circumstance))
-    same = _same_failures(run.schedule, stored) if run.schedule else set()
-    witness = witness_of(stored, folder)
-    entry = msgspec.structs.replace(
-        _entry(run, outcome, *reasons),
-        failures=flatten_groups(_merge_symptoms_of_bug(groups, run.schedule, same) if run.schedule else groups),
-        faults=tuple(row["kind"] for row in verdict.get("faults", ()) if row["effective"]),
+    finished = finished_run(verdict, folder, system=run.tested.system, error=error)
+    reasons = () if finished.has_verdict else finished.reasons
+    is_measured = not (was_overloaded(verdict) or run.schedule or run.search)
+    entry = replace(
+        entry_of(run, finished, *([error] if finished.outcome is Outcome.HARNESS else reasons)),
+        circumstances=_circumstances(finished),
+        needs=tuple(_regular_needs(verdict, finished, folder.info())) if folder else (),
         missing_faults=_missing_faults(verdict),
-        promises=were_checked(stored.promises),
-        scenarios=tuple(play.brief for play in stored.scenarios),
-        recurred=bool(same) if run.schedule else None,
-        may_hide_it=run.schedule is not None and not same and _may_hide(run.schedule, stored, witness),
-        circumstances=tuple(dict.fromkeys(circumstances)),
-        figures={} if _was_overloaded(verdict) or run.schedule or run.search else extract_metrics(stored),
-        assertions=next((each["details"]["covered"] for each in verdict["checkers"] if _has_assertions(each)), {}),
+        figures=extract_metrics(verdict) if is_measured else {},
+        assertions=_assertions(verdict),
     )
-    if folder:
-        entry = msgspec.structs.replace(entry, witness=witness, needs=tuple(_regular_needs(stored, witness)))
-        entry = with_shared_evidence(entry, attempt_of({**verdict, "run": str(folder.path)}), run.result_folder)
+    if run.schedule:
+        entry = _as_replay(entry, run.schedule)
+        if folder:
+            entry = replace(entry, fix=record_night_attempt(run.schedule, finished, run.result_folder.parent))
     return separate_expected(entry, run.expectation)
 
 
-def _regular_needs(verdict: StoredVerdict, witness: Witness) -> Iterator[Needs]:
+def _circumstances(run: FinishedRun) -> tuple[tuple[Failure, str], ...]:
+    primary = [each for group in run.groups for each in group.evidence if each.failure == group.primary]
+    pairs = [(each.failure, narrowest(each.after)) for each in primary]
+    return tuple(dict.fromkeys((failure, circumstance) for failure, circumstance in pairs if circumstance))
+
+
+def _regular_needs(verdict: StoredVerdict, run: FinishedRun, info: RunInfo) -> Iterator[Baseline]:
     """Each run has other random faults, so one of each kind that is related to the failure is enough."""
-    for sighting, positions in sightings_in(verdict).items():
+    for observation, positions in observations_in(verdict).items():
         related = circumstances_of(verdict.anomalies[positions[0]])
-        kinds = {kind: 1 for kind in witness.faults if kind.partition("@")[0] in related}
-        yield msgspec.structs.replace(needs_of(sighting, verdict, witness), faults=kinds)
+        kinds = {kind: 1 for kind in run.faults if kind.partition("@")[0] in related}
+        yield replace(baseline_in(observation, verdict, run, info), faults=kinds)
 
 
-def _may_hide(schedule: ShortSchedule, verdict: StoredVerdict, witness: Witness) -> bool:
-    needs = schedule.needs
-    if needs is None:  # its run could not be read, so nothing shows that this one has done what the failure needs
-        return True
-    has_look_alike = any(needs.likeness(each) is not Likeness.DIFFERENT for each in sightings_in(verdict))
-    return has_look_alike or bool(missing_evidence(needs, witness))
-
-
-def _missing_faults(verdict: Mapping[str, Any]) -> tuple[str, ...]:
-    match [each for each in verdict["checkers"] if each.get("verdict") != Verdict.VALID]:
-        case [{"checker": FaultCoverage.name, "details": {"missing": kinds}}]:
+def _missing_faults(verdict: StoredVerdict) -> tuple[str, ...]:
+    match [each for each in verdict.checkers if each.verdict != Verdict.VALID]:
+        case [CheckerResult(checker=FaultCoverage.name, details={"missing": kinds})]:
             return tuple(kinds)
     return ()
 
 
-def _was_overloaded(verdict: Mapping[str, Any]) -> bool:
-    has_excuse = any(OVERLOADED in each.get("details", ()) for each in verdict["checkers"])
-    return has_excuse or any(gap["kind"] == "overload" for gap in verdict.get("gaps", ()))
+def _assertions(verdict: StoredVerdict) -> dict[str, bool]:
+    details = (each.details for each in verdict.checkers if each.checker == assertions.NAME)
+    return next((each["covered"] for each in details if "covered" in each), {})
 
 
-def _classify(verdict: Mapping[str, Any], error: str) -> Outcome:
-    """The run's own check has already made unknown what overload may explain."""
-    match Verdict(verdict["verdict"]):
-        case Verdict.VALID:
-            return Outcome.VALID
-        case Verdict.INVALID:
-            return Outcome.INVALID
-        case _ if _was_overloaded(verdict) and not suspected_in(decode_verdict(verdict).scenarios):
-            return Outcome.STARVED
-        case _:
-            return Outcome.HARNESS if error else Outcome.UNKNOWN
-
-
-def _same_failures(schedule: ShortSchedule, verdict: StoredVerdict) -> set[tuple[str, ...]]:
-    """Returns the symptoms of a run that are the failure for which its schedule was made."""
-    symptoms, sightings = signatures(RunInfo(), verdict), sightings_in(verdict)
-    return {
-        symptoms[positions[0]].symptom
-        for each, positions in sightings.items()
-        if is_same(schedule.sighting, each, Repeats.TEST)
-    }
+def _as_replay(entry: CellRun, schedule: ShortSchedule) -> CellRun:
+    same = {each.failure.symptom for each in entry.observations if is_same(schedule.observation, each, Repeats.TEST)}
+    baseline = schedule.needs  # without one, nothing shows that this run has done what the failure needs
+    is_clean = baseline is not None and not baseline.may_be_shown_by(entry) and not missing_evidence(baseline, entry)
+    failures = flatten_groups(_merge_symptoms_of_bug(entry.groups, schedule, same))
+    return replace(entry, failures=failures, recurred=bool(same), may_hide_it=not same and not is_clean)
 
 
 def _merge_symptoms_of_bug(
@@ -173,28 +129,24 @@ def _merge_symptoms_of_bug(
         return groups
     example = next((group for group in bug_groups if is_same(group.primary, bug)), bug_groups[0])
     kept_forms = schedule.group.kept_forms
-    merged = FailureGroup((msgspec.structs.replace(example.evidence[0], failure=bug, kept_forms=kept_forms),))
+    merged = FailureGroup((replace(example.evidence[0], failure=bug, kept_forms=kept_forms),))
     return [merged] + [group for group in groups if group not in bug_groups]
 
 
-def _has_assertions(result: Mapping[str, Any]) -> bool:
-    return result.get("checker") == assertions.NAME and "covered" in result.get("details", ())
-
-
-def error_entry(run: PlannedRun, reason: str) -> JournalEntry:
+def error_entry(run: PlannedRun, reason: str) -> CellRun:
     """Creates the entry for a run that a harness error left without a verdict."""
-    return _entry(run, Outcome.HARNESS, reason)
+    return entry_of(run, FinishedRun(seed=run.seed, outcome=Outcome.HARNESS), reason)
 
 
-def build_failure_entry(run: PlannedRun, error: str, kind: str = "broken-node-source") -> JournalEntry:
+def build_failure_entry(run: PlannedRun, error: str, kind: str = "broken-node-source") -> CellRun:
     """Creates the entry for a run whose system cannot be built or started."""
     if run.canary:  # an invalid outcome would count as finding the canary
-        return _entry(run, Outcome.UNKNOWN, error)
+        return entry_of(run, FinishedRun(seed=run.seed, outcome=Outcome.UNKNOWN), error)
     observed = ObservedFailure(Failure(run.tested.system, "", BUILD, kind), error, cause=error)
-    return msgspec.structs.replace(_entry(run, Outcome.INVALID), failures=(observed,))
+    return entry_of(run, FinishedRun(seed=run.seed, outcome=Outcome.INVALID, failures=(observed,)))
 
 
-def source_error_entry(run: PlannedRun) -> JournalEntry:
+def source_error_entry(run: PlannedRun) -> CellRun:
     """Creates the entry for a run with a `source_error`. If the cell has a build command, the error is its output."""
     assert run.source_error is not None
     if run.tested.build is None:
@@ -202,18 +154,16 @@ def source_error_entry(run: PlannedRun) -> JournalEntry:
     last_lines = run.source_error[-MAX_REASON_LENGTH // 2 :].splitlines()[-5:]
     tail = plain(" / ".join(filter(None, last_lines)), 600)
     entry = build_failure_entry(run, f"`{run.tested.build}` failed: {tail}", START_FAILURES["build"])
-    return msgspec.structs.replace(entry, command=run.tested.build)
+    return replace(entry, command=run.tested.build)
 
 
-def _entry(run: PlannedRun, outcome: Outcome, *reasons: str) -> JournalEntry:
+def entry_of(run: PlannedRun, finished: FinishedRun, *reasons: str) -> CellRun:
     retry = [f"first attempt: {run.retry_reason}"] if run.retry_reason else []
-    return JournalEntry(
+    return CellRun(
+        **asdict(replace(finished, number=run.number, seed=run.seed)),
         cell=run.cell,
-        number=run.number,
-        seed=run.seed,
         backend=run.experiment.cluster,
         simulated=run.is_simulated,
-        outcome=outcome,
         tested=run.tested,
         reason="; ".join([*reasons, *retry])[:MAX_REASON_LENGTH] or None,
         canary=run.canary,

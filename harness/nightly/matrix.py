@@ -22,6 +22,7 @@ import msgspec
 from raftstorm.harness import plugins
 from raftstorm.harness.backends.selection import is_simulator
 from raftstorm.harness.backends.source_digest import digest_of
+from raftstorm.harness.batch.simulation_task import DEFAULTS
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.options.experiment import BOOKKEEPING_OPTIONS, OPTIONS, Experiment
 from raftstorm.harness.options.plugin_selection import OWN_PLUGINS
@@ -32,8 +33,8 @@ from raftstorm.harness.provenance.run_description import repository_root
 from raftstorm.harness.run.planning import own_node, prepare_plan
 from raftstorm.harness.scenarios.options import resolve_scenarios, scenarios_of
 from raftstorm.harness.schedules import Script, write_script
-from raftstorm.harness.trials.trial import DEFAULTS, TrialOutcome
-from raftstorm.results.nightly.journal_entry import ShortSchedule
+from raftstorm.results.bugs.finished_run import FinishedRun
+from raftstorm.results.bugs.short_schedule import ShortSchedule
 from raftstorm.results.nightly.reproductions import Expectation
 from raftstorm.results.nightly.versions import SCHEDULE_CONTENT
 from raftstorm.results.storage.masking import mask
@@ -60,7 +61,7 @@ class Search(NamedTuple):
 
     seconds: float
     given: frozenset[str]
-    record: tuple[TrialOutcome, ...] | None = None
+    record: tuple[FinishedRun, ...] | None = None
     """What earlier nights have learned. With None, the search neither uses nor extends the cell's record."""
     jobs: int | None = None
     known: tuple[ShortSchedule, ...] = ()

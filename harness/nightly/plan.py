@@ -26,8 +26,11 @@ from raftstorm.harness.provenance.run_description import (
 )
 from raftstorm.harness.run.naming import MAX_SEED
 from raftstorm.harness.schedules import Script
+from raftstorm.harness.search.search_store import JOURNAL
 from raftstorm.harness.world.random_streams import stream
-from raftstorm.results.nightly.journal_entry import Revision, ShortSchedule
+from raftstorm.results.analysis.failure_signature import BugKey
+from raftstorm.results.bugs.short_schedule import ShortSchedule
+from raftstorm.results.nightly.journal_entry import Revision
 from raftstorm.results.nightly.reproductions import Expectation
 
 MAX_CELL_NAME: Final = 50
@@ -55,8 +58,8 @@ class PlannedRun:
     """Why the first attempt was inconclusive, if this is the second."""
     keep_failing: bool = False
     keep_valid: bool = False
-    stored_failures: frozenset[tuple[str, ...]] = frozenset()
-    """The group keys of failures that already have a stored run. A simulation that shows no others is not stored."""
+    stored_failures: frozenset[BugKey] = frozenset()
+    """The keys of failures that already have a stored run. A simulation that shows no others is not stored."""
     forms: frozenset[str] = frozenset()
     """The client's forms that the cell allows."""
     options: dict[str, str] | None = None
@@ -90,6 +93,14 @@ class PlannedRun:
     @property
     def folder(self) -> Path:
         return Path(self.experiment.results) / str(self.experiment.name)
+
+    @property
+    def search_folder(self) -> Path:
+        return self.folder.with_name(f"{self.folder.name}-search")
+
+    @property
+    def journal(self) -> Path | None:
+        return self.search_folder / JOURNAL if self.search else None
 
     @property
     def result_folder(self) -> Path:

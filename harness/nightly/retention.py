@@ -11,15 +11,16 @@ from raftstorm.checkers.formatting.durations import parse_duration
 from raftstorm.harness.nightly import shrinking
 from raftstorm.harness.nightly.config import NUMBERS, Retention
 from raftstorm.harness.nightly.store import RUNS
+from raftstorm.results.bugs.finished_run import Outcome
 from raftstorm.results.nightly import artifacts
-from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome
+from raftstorm.results.nightly.journal_entry import CellRun
 from raftstorm.results.nightly.reader import ENTRY_LINES, JOURNAL, read_entries
 from raftstorm.results.storage import comments
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import LATEST
 
 
-def remove_unfinished(folder: Path, entries: Sequence[JournalEntry]) -> None:
+def remove_unfinished(folder: Path, entries: Sequence[CellRun]) -> None:
     """Deletes the run directories that no journal entry refers to, such as those of a killed session."""
     stored = {Path(entry.run).name for entry in entries if entry.run}
     for path in (folder / RUNS).glob("*"):
@@ -49,7 +50,7 @@ def _remove_run_and_copies(folder: Path, name: str) -> None:
             comments.remove_unless_commented(path)
 
 
-def _has_expired(entry: JournalEntry, retention: Retention, now: datetime) -> bool:
+def _has_expired(entry: CellRun, retention: Retention, now: datetime) -> bool:
     period = retention.valid if entry.outcome is Outcome.VALID else retention.failing
     if period == NUMBERS:  # only the journal entry is kept
         return True

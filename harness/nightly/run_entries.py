@@ -24,10 +24,11 @@ from raftstorm.harness.nightly.journal_entries import (
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.plugins.system_loader import is_location
 from raftstorm.harness.world.load_meter import PERIOD_S, LoadMeter
-from raftstorm.results.nightly.journal_entry import JournalEntry
+from raftstorm.results.nightly.journal_entry import CellRun
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.masking import mask
 from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.stored_verdict import StoredVerdict
 from raftstorm.results.storage.untrusted_values import plain
 
 START_UP_NS: Final = 30 * 10**9
@@ -73,7 +74,7 @@ def watch_load() -> Iterator[Callable[[], bool]]:
         has_ended.set()
 
 
-def entry_without_verdict(run: PlannedRun, error: RaftstormError, *, was_overloaded: bool) -> JournalEntry:
+def entry_without_verdict(run: PlannedRun, error: RaftstormError, *, was_overloaded: bool) -> CellRun:
     """A system that cannot be built or started is a failure of its commit. Anything else is an error of the harness."""
     experiment, folder = run.experiment, RunFolder(run.folder)
     for log in folder.logs().values() if experiment.node_source else ():
@@ -92,7 +93,7 @@ def entry_without_verdict(run: PlannedRun, error: RaftstormError, *, was_overloa
     return error_entry(run, mask(str(error)))
 
 
-def stored_entry(run: PlannedRun, verdict: Mapping[str, Any], path: Path | None = None) -> JournalEntry:
+def stored_entry(run: PlannedRun, verdict: StoredVerdict, path: Path | None = None) -> CellRun:
     """Creates the entry for a checked run in its directory, or in `path`. Raises StoreError."""
     folder = RunFolder(path or run.folder)
     metadata = folder.info()

@@ -18,7 +18,7 @@ from raftstorm.harness.batch.pool import Pool
 from raftstorm.harness.batch.progress import BatchProgress
 from raftstorm.harness.errors import BadInput, OutOfCapacity, RaftstormError
 from raftstorm.harness.nightly.cell_run import execute_real_run, result_of_lost_run, simulate_run
-from raftstorm.harness.nightly.journal_entries import RunResult, build_failure_entry, error_entry
+from raftstorm.harness.nightly.journal_entries import TaskResult, build_failure_entry, error_entry
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.nightly.search_entries import FURTHER_RUNS
 from raftstorm.harness.nightly.search_record import save_record
@@ -26,7 +26,7 @@ from raftstorm.harness.nightly.shrinking import options_of, replay_of, with_need
 from raftstorm.harness.node_coverage.node_coverage import NodeCoverage
 from raftstorm.harness.options.experiment import run_command
 from raftstorm.harness.run.interrupts import interrupt_count
-from raftstorm.results.nightly.journal_entry import JournalEntry
+from raftstorm.results.nightly.journal_entry import CellRun
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.replay_command import replay_command
 from raftstorm.results.storage.store import RunFolder, write_atomically
@@ -46,8 +46,8 @@ class Runners:
 
     def __init__(
         self,
-        simulated: Pool[PlannedRun, RunResult],
-        real: ClusterPool[PlannedRun, RunResult],
+        simulated: Pool[PlannedRun, TaskResult],
+        real: ClusterPool[PlannedRun, TaskResult],
         progress: BatchProgress,
         jobs: int | None,
         coverage: NodeCoverage | None = None,
@@ -58,7 +58,7 @@ class Runners:
         self._progress = progress
         self._coverage = coverage
 
-    def run(self, runs: Iterable[PlannedRun], *, simulated: bool) -> Iterator[tuple[PlannedRun, JournalEntry]]:
+    def run(self, runs: Iterable[PlannedRun], *, simulated: bool) -> Iterator[tuple[PlannedRun, CellRun]]:
         """Leaves out a run that was interrupted before it showed a failure, so that the next session repeats it."""
         batch = self._simulated.run(runs, self._tick) if simulated else self._run_real(runs)
         for run, result in batch:
@@ -82,7 +82,7 @@ class Runners:
         if self._progress.time_left_s() <= 0:
             self._real.give(Order.ABORT, [job for job in self._real.jobs if not job.task.search])
 
-    def _run_real(self, runs: Iterable[PlannedRun]) -> Iterator[tuple[PlannedRun, RunResult]]:
+    def _run_real(self, runs: Iterable[PlannedRun]) -> Iterator[tuple[PlannedRun, TaskResult]]:
         for run, result in self._real.run(map(self._on_start, runs), self._tick):
             self._real.is_held = any(job.task.search for job in self._real.jobs)
             if run.search and not run.search.is_for_bisection:
@@ -114,7 +114,7 @@ def open_runners(
         yield Runners(Pool(simulator, simulate_run, _handle_error), real, progress, jobs, coverage)
 
 
-def with_local_paths(run: PlannedRun, entry: JournalEntry) -> JournalEntry:
+def with_local_paths(run: PlannedRun, entry: CellRun) -> CellRun:
     """Replaces any paths of a Dask worker in an entry, and notes if its run directory did not arrive."""
     if not run.search:
         entry = msgspec.structs.replace(entry, command=run_command(run.experiment))
@@ -126,9 +126,7 @@ def with_local_paths(run: PlannedRun, entry: JournalEntry) -> JournalEntry:
     return msgspec.structs.replace(entry, run=None, reason="; ".join(filter(None, (entry.reason, reason))))
 
 
-def _unpack_further_runs(
-    search: PlannedRun, entries: Sequence[JournalEntry]
-) -> Iterator[tuple[PlannedRun, JournalEntry]]:
+def _unpack_further_runs(search: PlannedRun, entries: Sequence[CellRun]) -> Iterator[tuple[PlannedRun, CellRun]]:
     """Moves each run in a search's FURTHER_RUNS directory to a directory of its own, as a new run of the cell."""
     for position, entry in enumerate(entries, start=1):
         number = KEPT_RUNS_FROM * (search.number + 1) + position
@@ -148,9 +146,11 @@ def _unpack_further_runs(
     shutil.rmtree(search.folder / FURTHER_RUNS, ignore_errors=True)
 
 
-def _handle_error(run: PlannedRun, error: RaftstormError) -> RunResult:
+def _handle_error(run: PlannedRun, error: RaftstormError) -> TaskResult:
     if isinstance(error, BadInput):  # the worker could not load the node source
-        return RunResult(build_failure_entry(run, str(error)))
+        return TaskResult(build_failure_entry(run, str(error)))
     if isinstance(error, WorkerDied | Aborted | OutOfCapacity):
         return result_of_lost_run(run, str(error))
+    if run.search and not run.search.is_for_bisection:  # the night ends, as when it has lost all its Dask workers
+        save_record(run, result_of_lost_run(run, str(error)).outcomes)
     raise error

@@ -29,8 +29,10 @@ from raftstorm.harness.nightly.runners import Runners
 from raftstorm.harness.nightly.search_entries import still_failing
 from raftstorm.harness.nightly.search_record import load_record
 from raftstorm.harness.nightly.store import NightlyStore
+from raftstorm.results.analysis.failure_signature import BugKey
 from raftstorm.results.analysis.rates import ENOUGH_FAILURES
-from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, run_id
+from raftstorm.results.bugs.finished_run import Outcome
+from raftstorm.results.nightly.journal_entry import CellRun, run_id
 from raftstorm.results.storage.comments import remove_unless_commented
 
 RETRIED: Final = (Outcome.HARNESS, Outcome.STARVED)
@@ -38,29 +40,29 @@ RUNS_PER_SOURCE: Final = 20
 """Switching the node source takes a worker seconds, so simulations of the same source run in blocks."""
 
 
-def _failure_keys(entry: JournalEntry) -> set[tuple[str, ...]]:
-    return {group.primary.group_key for group in entry.groups}
+def _failure_keys(entry: CellRun) -> set[BugKey]:
+    return {group.primary.key for group in entry.groups}
 
 
 class _Findings:
     """What the journal shows so far. An entry's `build_failed` also covers servers that did not start."""
 
-    def __init__(self, entries: Iterable[JournalEntry]) -> None:
+    def __init__(self, entries: Iterable[CellRun]) -> None:
         self._canary_found = False
         self._cells_with_expected_failure: set[str] = set()
         self._cells_that_started: set[str] = set()
         self._cells_with_start_failure: set[str] = set()
-        self.failures: set[tuple[str, ...]] = set()
-        self.stored_failures: set[tuple[str, ...]] = set()
+        self.failures: set[BugKey] = set()
+        self.stored_failures: set[BugKey] = set()
         """The failures for which the directory of a simulated run has been kept."""
-        self.certain_failures: set[tuple[str, ...]] = set()
+        self.certain_failures: set[BugKey] = set()
         """The unexpected failures that have occurred often enough to know their rate."""
-        self._occurrences: Counter[tuple[str, ...]] = Counter()
+        self._occurrences: Counter[BugKey] = Counter()
         self._durations_s: defaultdict[str, list[float]] = defaultdict(list)
         for entry in entries:
             self.add(entry)
 
-    def add(self, entry: JournalEntry) -> None:
+    def add(self, entry: CellRun) -> None:
         if entry.canary:
             self._canary_found |= entry.outcome is Outcome.INVALID
             return
@@ -72,7 +74,7 @@ class _Findings:
             self._cells_with_expected_failure.add(entry.cell)
         if not entry.simulated and entry.schedule is None and entry.searched is None:
             self._durations_s[entry.cell].append(entry.seconds)
-        self._occurrences.update({group.primary.group_key for group in entry.groups if not group.primary.pattern})
+        self._occurrences.update({group.primary.key for group in entry.groups if not group.primary.pattern})
         self.certain_failures.update(key for key, count in self._occurrences.items() if count >= ENOUGH_FAILURES)
         self.failures |= _failure_keys(entry)
         if entry.run and entry.simulated:  # a stored real run is no substitute: it does not replay exactly
@@ -89,7 +91,7 @@ class _Findings:
         never_starts = run.cell in self._cells_with_start_failure and run.cell not in self._cells_that_started
         return never_starts or run.cell in self._cells_with_expected_failure
 
-    def is_stored_twice(self, entry: JournalEntry) -> bool:
+    def is_stored_twice(self, entry: CellRun) -> bool:
         """Returns True if a run was stored while other workers stored runs for all of its failures."""
         is_first_reproduction = entry.expected and entry.cell not in self._cells_with_expected_failure
         if not entry.run or is_first_reproduction:
@@ -115,11 +117,11 @@ class Scheduler:
         self._progress = progress
         self._keep_valid = keep_valid
         self._findings = _Findings(store.entries)
-        self._awaiting_retry: dict[tuple[str, int], JournalEntry] = {}
+        self._awaiting_retry: dict[tuple[str, int], CellRun] = {}
         """The first attempts of the runs that are queued again, by cell and number."""
 
     @property
-    def certain_failures(self) -> frozenset[tuple[str, ...]]:
+    def certain_failures(self) -> frozenset[BugKey]:
         return frozenset(self._findings.certain_failures)
 
     def run_until_failure(self, planned: Iterable[PlannedRun], reserve_s: float) -> bool:
@@ -200,7 +202,7 @@ class Scheduler:
                 run = replace(run, keep_failing=True, keep_valid=self._keep_valid, stored_failures=stored)
             yield self._prepare(run)
 
-    def _queue_retry(self, queue: deque[PlannedRun], run: PlannedRun, entry: JournalEntry) -> None:
+    def _queue_retry(self, queue: deque[PlannedRun], run: PlannedRun, entry: CellRun) -> None:
         self._awaiting_retry[run_id(entry)] = entry
         retry = run.retry(f"{entry.outcome}: {entry.reason or entry.failures[0].text}")
         if entry.build_failed:  # the retry decides whether the cell's other runs are needed
@@ -208,7 +210,7 @@ class Scheduler:
         else:
             queue.append(retry)
 
-    def _record(self, entry: JournalEntry) -> None:
+    def _record(self, entry: CellRun) -> None:
         self._store.add(entry)
         self._awaiting_retry.pop(run_id(entry), None)
         new_failures = _failure_keys(entry) - self._findings.failures
@@ -218,7 +220,7 @@ class Scheduler:
         self._findings.add(entry)
 
 
-def _needs_retry(run: PlannedRun, entry: JournalEntry) -> bool:
+def _needs_retry(run: PlannedRun, entry: CellRun) -> bool:
     if run.retry_reason is not None:  # this was the retry
         return False
     servers_did_not_start = entry.build_failed and not run.is_simulated

@@ -19,10 +19,11 @@ from msgspec.structs import replace
 
 from raftstorm.harness.search.bug_entries import BugEntry, bug_entries
 from raftstorm.harness.search.search_store import SearchStore
-from raftstorm.harness.trials.trial import TrialOutcome
 from raftstorm.results.analysis.failure_signature import FailureGroup
 from raftstorm.results.analysis.same_failure import flatten_groups
-from raftstorm.results.nightly.journal_entry import JournalEntry, SearchFinding, ShortSchedule
+from raftstorm.results.bugs.finished_run import FinishedRun
+from raftstorm.results.bugs.short_schedule import ShortSchedule
+from raftstorm.results.nightly.journal_entry import CellRun, SearchFinding
 
 FURTHER_RUNS: Final = "further-runs"
 
@@ -36,7 +37,7 @@ class KeptRun(NamedTuple):
     """Set if it is a run of the reduced schedule."""
 
 
-def kept_runs(store: SearchStore, outcomes: Sequence[TrialOutcome]) -> list[KeptRun]:
+def kept_runs(store: SearchStore, outcomes: Sequence[FinishedRun]) -> list[KeptRun]:
     """Returns the runs to keep, given tonight's outcomes. Several bugs may have the same run. Raises BadInput."""
     return [*_runs_of_bugs(store, len(outcomes)), *_runs_of_expected_failures(store, outcomes)]
 
@@ -65,12 +66,12 @@ def _runs_of_bugs(store: SearchStore, runs_tonight: int) -> list[KeptRun]:
     return kept
 
 
-def _runs_of_expected_failures(store: SearchStore, outcomes: Sequence[TrialOutcome]) -> list[KeptRun]:
+def _runs_of_expected_failures(store: SearchStore, outcomes: Sequence[FinishedRun]) -> list[KeptRun]:
     """Returns the first stored run for each pair of an `--expected` pattern and a circumstance."""
     kept = []
     covered: set[tuple[str, str]] = set()
     for outcome in outcomes:
-        shown = outcome.expected_circumstances
+        shown = outcome.covered_circumstances
         has_new_pair = not shown.issubset(covered)
         if has_new_pair and store.kept_run(store.run_name(outcome)):
             kept.append(KeptRun(store.run_path(outcome)))
@@ -78,12 +79,12 @@ def _runs_of_expected_failures(store: SearchStore, outcomes: Sequence[TrialOutco
     return kept
 
 
-def entry_of(kept: KeptRun, stored: JournalEntry) -> JournalEntry:
+def only_its_failures(kept: KeptRun, stored: CellRun) -> CellRun:
     """Returns a run's entry with only the bug, or only the expected failures, for which the run was kept."""
     if kept.bug is None:  # a failure is expected if it has a pattern
         return replace(
             stored,
-            failures=tuple(observed for observed in stored.failures if observed.failure.pattern),
+            failures=stored.covered,
             circumstances=tuple((failure, after) for failure, after in stored.circumstances if failure.pattern),
         )
     system = stored.tested.system  # a night's failures name their system, and those of a search do not
@@ -105,7 +106,7 @@ def entry_of(kept: KeptRun, stored: JournalEntry) -> JournalEntry:
     )
 
 
-def still_failing(entries: Sequence[JournalEntry], cell: str) -> tuple[ShortSchedule, ...]:
+def still_failing(entries: Sequence[CellRun], cell: str) -> tuple[ShortSchedule, ...]:
     """Returns the schedules that searches of a cell have reduced, and that have shown their bug tonight."""
     schedules = []
     for entry in entries:

@@ -20,37 +20,34 @@ from typing import Any, Final
 
 import msgspec
 
+from raftstorm.checkers.coverage.form_coverage import FormCoverage
 from raftstorm.checkers.promises import checked_in_any
 from raftstorm.checkers.raft.scenario_log import Ending, Play, best_known
 from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.batch.journal import Journal
 from raftstorm.harness.batch.progress import show_progress
 from raftstorm.harness.errors import BadInput, CannotRun, RaftstormError
-from raftstorm.harness.nightly.journal_entries import (
-    RunResult,
-    error_entry,
-    verdict_entry,
-)
+from raftstorm.harness.nightly.journal_entries import TaskResult, entry_of, error_entry
 from raftstorm.harness.nightly.matrix import Search
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.nightly.run_entries import entry_without_verdict, stored_entry, watch_load, with_recorded_version
-from raftstorm.harness.nightly.search_entries import FURTHER_RUNS, KeptRun, entry_of, kept_runs
+from raftstorm.harness.nightly.search_entries import FURTHER_RUNS, KeptRun, kept_runs, only_its_failures
 from raftstorm.harness.node_coverage.tracing import Arcs, Trace, add_arcs
 from raftstorm.harness.options.experiment import OPTIONS, Experiment, option_flags
 from raftstorm.harness.options.loading import normalize
 from raftstorm.harness.options.plugin_selection import NONE
 from raftstorm.harness.run.progress import Display
 from raftstorm.harness.search.bug_entries import bug_entries
-from raftstorm.harness.search.bugs import CARRIED_OVER, Reduction
 from raftstorm.harness.search.explorer import Explorer
 from raftstorm.harness.search.real import run_search
+from raftstorm.harness.search.real.space import read_space
 from raftstorm.harness.search.real.survey_results import survey_table
 from raftstorm.harness.search.search_page import render_search_page
-from raftstorm.harness.search.search_store import SearchSettings, SearchStore, create_search, open_search
-from raftstorm.harness.trials import trial
-from raftstorm.harness.trials.space import read_space
-from raftstorm.harness.trials.totals import SearchTotals
-from raftstorm.results.analysis.fix_evidence import Witness
-from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome
+from raftstorm.harness.search.search_store import JOURNAL, SearchSettings, SearchStore, create_search, open_search
+from raftstorm.results.bugs.bug_list import CARRIED_OVER, Reduction
+from raftstorm.results.bugs.finished_run import RUN_LINES, Conditions, FinishedRun, Outcome
+from raftstorm.results.bugs.totals import SearchTotals
+from raftstorm.results.nightly.journal_entry import CellRun
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.replay_command import replay_command
 from raftstorm.results.storage.store import RunFolder
@@ -73,7 +70,7 @@ class _SomeRuns:
         add_arcs(self.arcs, trace.arcs.items())
 
 
-def execute_search(run: PlannedRun, search: Search, display: Display) -> RunResult:
+def execute_search(run: PlannedRun, search: Search, display: Display) -> TaskResult:
     """If it does not return, it leaves its directory for `salvage_search`."""
     store = _create_store(run, search)
     tracing = _SomeRuns() if run.is_traced else None
@@ -83,7 +80,7 @@ def execute_search(run: PlannedRun, search: Search, display: Display) -> RunResu
         except RaftstormError as error:
             _keep_first_run(run, store)
             return salvage_search(run, search, entry_without_verdict(run, error, was_overloaded=was_overloaded()))
-    outcomes = _new_outcomes(search, store)
+    outcomes = _new_outcomes(search, store.folder)
     try:
         first, *further = _entries(with_recorded_version(run, tested), search, store, outcomes)
     except (OSError, msgspec.MsgspecError, StoreError, BadInput) as error:
@@ -91,23 +88,17 @@ def execute_search(run: PlannedRun, search: Search, display: Display) -> RunResu
     page = _search_page(store)
     shutil.rmtree(store.folder, ignore_errors=True)
     trace = Trace(tracing.arcs, tracing.arcs) if tracing and tracing.arcs else None
-    return RunResult(first, outcomes, page, tuple(further), was_interrupted, trace)
+    return TaskResult(first, outcomes, page, tuple(further), was_interrupted, trace)
 
 
-def salvage_search(run: PlannedRun, search: Search, entry: JournalEntry) -> RunResult:
+def salvage_search(run: PlannedRun, search: Search, entry: CellRun) -> TaskResult:
     """Adds what a search had recorded to the entry of its error, so that the next one need not start over."""
-    folder = _search_folder(run)
-    try:
-        store = open_search(folder)
-        return RunResult(entry, _new_outcomes(search, store), _search_page(store))
-    except RaftstormError:  # it had not begun, or its directory is on another machine
-        return RunResult(entry)
-    finally:
-        shutil.rmtree(folder, ignore_errors=True)
-
-
-def _search_folder(run: PlannedRun) -> Path:
-    return run.folder.with_name(f"{run.folder.name}-search")
+    result = TaskResult(entry)
+    with suppress(RaftstormError):  # a search on another machine has left only a copy of its journal
+        result = result._replace(outcomes=_new_outcomes(search, run.search_folder))
+        result = result._replace(search_page=_search_page(open_search(run.search_folder)))
+    shutil.rmtree(run.search_folder, ignore_errors=True)
+    return result
 
 
 def _create_store(run: PlannedRun, search: Search) -> SearchStore:
@@ -115,7 +106,7 @@ def _create_store(run: PlannedRun, search: Search) -> SearchStore:
     settings = SearchSettings(options=options, first_seed=run.seed, real=True, version=run.tested.raftstorm)
     known = [schedule.of_system("") for schedule in search.known]  # a search's failures name no system
     reductions = [Reduction(source=CARRIED_OVER, failure=schedule.failure, schedule=schedule) for schedule in known]
-    return create_search(_search_folder(run), settings, search.record or (), reductions)
+    return create_search(run.search_folder, settings, search.record or (), reductions)
 
 
 def _search(
@@ -129,14 +120,14 @@ def _search(
         tested = run_search.run_search(
             space, store, explorer, clusters, progress, on_view_error=display.echo, tracing=tracing
         )
-    if explorer.journal_error and not explorer.totals.failures:
-        raise CannotRun(explorer.journal_error)
+    if explorer.stop_reason and not explorer.totals.failures:
+        raise CannotRun(explorer.stop_reason)
     return tested or {}, progress.interrupted()
 
 
-def _new_outcomes(search: Search, store: SearchStore) -> tuple[trial.TrialOutcome, ...]:
-    with store.journal as journal:
-        return tuple(journal.read())[len(search.record or ()) :]  # without those of earlier nights
+def _new_outcomes(search: Search, folder: Path) -> tuple[FinishedRun, ...]:
+    outcomes = tuple(Journal(folder / JOURNAL, RUN_LINES).read())
+    return outcomes[len(search.record or ()) :]  # without those of earlier nights
 
 
 def _keep_first_run(run: PlannedRun, store: SearchStore) -> None:
@@ -159,16 +150,14 @@ def _search_page(store: SearchStore) -> bytes:
     return html.escape("".join(errors)).encode()
 
 
-def _entries(
-    run: PlannedRun, search: Search, store: SearchStore, outcomes: Sequence[trial.TrialOutcome]
-) -> list[JournalEntry]:
+def _entries(run: PlannedRun, search: Search, store: SearchStore, outcomes: Sequence[FinishedRun]) -> list[CellRun]:
     """The first entry has the survey, and the counts of the search's own runs."""
     first, *further = _search_entries(run, search, store, outcomes)
     with contained("the survey", bool):
         first = msgspec.structs.replace(first, survey=_survey(store))
     if not outcomes:
         return [first, *further]
-    counts = Counter(Outcome.INVALID if each.expected else Outcome(each.verdict.value) for each in outcomes)
+    counts = Counter(Outcome.INVALID if each.covered else Outcome(each.verdict.value) for each in outcomes)
     further = [msgspec.structs.replace(each, searched={}) for each in further]
     return [msgspec.structs.replace(first, searched=dict(counts)), *further]
 
@@ -177,25 +166,27 @@ def _survey(store: SearchStore) -> SurveyTable | None:
     with store.journal as journal:
         outcomes = [*journal.read()]
     failures = [outcome for outcome in outcomes if outcome.verdict is Verdict.INVALID]
-    survey = survey_table(store, [*failures, *(each for each in outcomes if each.reach and not each.findings)])
+    survey = survey_table(store, [*failures, *(each for each in outcomes if each.main_phase and not each.unexpected)])
     titles = {bug.number: bug.group.title for bug in bug_entries(store, outcomes)}
     return survey and msgspec.structs.replace(survey, titles=titles)
 
 
 def _search_entries(
-    run: PlannedRun, search: Search, store: SearchStore, outcomes: Sequence[trial.TrialOutcome]
-) -> list[JournalEntry]:
+    run: PlannedRun, search: Search, store: SearchStore, outcomes: Sequence[FinishedRun]
+) -> list[CellRun]:
     """Moves the runs that are worth keeping to `run.folder`. Returns their entries, or else one for the search."""
     promises = checked_in_any([outcome.promises for outcome in outcomes])
     totals, errors = SearchTotals(), list[str]()
     for outcome in outcomes:
         totals.add(outcome)
-    forms = sorted({name for outcome in outcomes if outcome.forms for name in outcome.forms.tested})
+    forms = sorted({name for outcome in outcomes for name in outcome.tested_forms})
     requested = [Play(name, Ending.NOT_PLAYED) for name in run.experiment.scenario if name != NONE]
     plays = tuple(best_known([*requested, *(play for outcome in outcomes for play in outcome.scenarios)]))
     whole_search = {
         "promises": promises,
-        "witness": Witness(dict(totals.faults), promises=promises, forms=tuple(forms), scenarios=plays),
+        "faults": dict(totals.faults),
+        "form_coverage": FormCoverage(tested=forms),
+        "conditions": Conditions(),
         "scenarios": plays,
     }
     kept: list[KeptRun] = []
@@ -203,14 +194,13 @@ def _search_entries(
         kept = kept_runs(store, outcomes)
     if kept:
         return [msgspec.structs.replace(each, **whole_search) for each in _store_kept_runs(run, kept)]
-    checkers = [{"checker": "search", "reason": totals.inconclusive_reason}]
-    verdict = {"verdict": totals.verdict.value, "checkers": checkers, "anomalies": []}  # as in a run's verdict.json
-    entry = verdict_entry(run, verdict)
+    reasons = [f"search: {totals.inconclusive_reason}"] if totals.verdict is Verdict.UNKNOWN else []
+    entry = entry_of(run, FinishedRun(seed=run.seed, outcome=Outcome(totals.verdict.value)), *reasons)
     command, reason = _search_command_for_user(run, search), "".join(errors) or entry.reason
     return [msgspec.structs.replace(entry, command=command, reason=reason, **whole_search)]
 
 
-def _store_kept_runs(run: PlannedRun, kept: Sequence[KeptRun]) -> list[JournalEntry]:
+def _store_kept_runs(run: PlannedRun, kept: Sequence[KeptRun]) -> list[CellRun]:
     """Stores the first kept run as `run.folder`, and the others inside it.
 
     Every entry names `run.folder` until runners.py moves those others to directories of their own."""
@@ -218,8 +208,8 @@ def _store_kept_runs(run: PlannedRun, kept: Sequence[KeptRun]) -> list[JournalEn
     for position, kept_run in enumerate(kept):
         destination = run.folder if position == 0 else run.folder / FURTHER_RUNS / str(position)
         shutil.copytree(kept_run.path, destination, copy_function=os.link)
-        stored = stored_entry(run, RunFolder(destination).verdict() or {}, destination)
-        entries.append(msgspec.structs.replace(entry_of(kept_run, stored), command=replay_command(run.folder)))
+        stored = stored_entry(run, RunFolder(destination).stored_verdict(), destination)
+        entries.append(msgspec.structs.replace(only_its_failures(kept_run, stored), command=replay_command(run.folder)))
     return entries
 
 

@@ -32,18 +32,22 @@ from raftstorm.harness.nightly.git_checkout import build, remove_abandoned_check
 from raftstorm.harness.nightly.plan import PlannedRun, seed_of
 from raftstorm.harness.nightly.runners import Runners, open_runners
 from raftstorm.harness.nightly.scheduler import Scheduler
-from raftstorm.harness.nightly.shared_fixes import share_fixes
 from raftstorm.harness.nightly.shrinking import find_short_schedule, record_shrink_error, replay_of, shrink_failures
 from raftstorm.harness.nightly.store import NightlyStore
 from raftstorm.harness.node_coverage.node_coverage import NodeCoverage
+from raftstorm.harness.shrink.replay.attempts import record_fix
 from raftstorm.results.analysis.failure_signature import FailureGroup
 from raftstorm.results.analysis.likeness import (
     may_be_same,
 )
-from raftstorm.results.analysis.rates import ENOUGH_FAILURES, clean_runs_needed
+from raftstorm.results.analysis.rates import ENOUGH_FAILURES
+from raftstorm.results.bugs.fingerprint import Fingerprint
+from raftstorm.results.bugs.finished_run import Outcome
+from raftstorm.results.bugs.fixes import Conclusion, Fix
+from raftstorm.results.bugs.short_schedule import ShortSchedule
 from raftstorm.results.nightly.comparison import absent_periods, compare_results, groups_in
-from raftstorm.results.nightly.fix_detection import FailurePeriod, latest_period
-from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, ShortSchedule, format_counts, run_id
+from raftstorm.results.nightly.failure_period import FailurePeriod, latest_period
+from raftstorm.results.nightly.journal_entry import CellRun, format_counts, run_id
 from raftstorm.results.nightly.reader import BISECTIONS, PAIRS, NightlyResult, not_reached, read_result
 from raftstorm.results.nightly.reproductions import expected_groups
 from raftstorm.results.storage.store import RunFolder
@@ -141,7 +145,7 @@ class _Session:
 
     def _investigate_certain_failures(self) -> None:
         certain = self.scheduler.certain_failures
-        self._shrink_and_bisect(lambda group: any(each.group_key in certain for each in group.symptoms))
+        self._shrink_and_bisect(lambda group: any(each.key in certain for each in group.symptoms))
         self._build_current_commit()
 
     def _investigate(self) -> None:
@@ -169,7 +173,7 @@ class _Session:
         """Replays each short schedule of these cells until it fails, or has passed often enough to rule out chance."""
         for template, schedule in short_schedules(self.earlier, templates):
             self.progress.begin(f"replaying {schedule.group.title}")
-            clean_needed = clean_runs_needed(schedule.failed, schedule.runs)
+            clean_needed = schedule.rate.passes_needed()
             for _ in range(2 * clean_needed):  # some replays may be inconclusive
                 replays = [entry for entry in self.store.entries if entry.replays(schedule.group)]
                 has_failed = any(entry.shows(schedule.group) or entry.outcome is Outcome.HARNESS for entry in replays)
@@ -188,7 +192,7 @@ class _Session:
                 self._shrunk.add(run_id(entry))
                 self._shrink_real_run(entry, failure.group)
 
-    def _shrink_real_run(self, entry: JournalEntry, group: FailureGroup) -> None:
+    def _shrink_real_run(self, entry: CellRun, group: FailureGroup) -> None:
         self.progress.begin(f"shrinking {group.title}")
         templates = {run.cell: run for run in self.planned}
         new_run = further_run(templates[entry.cell], self.store.entries, self.planned)
@@ -203,7 +207,19 @@ class _Session:
                 self.store.add(shrunk)
 
 
-def _real_run_to_shrink(group: FailureGroup, result: NightlyResult) -> JournalEntry | None:
+def share_fixes(result: NightlyResult, earlier: Sequence[NightlyResult]) -> None:
+    """Records the fixes that a night has confirmed, for the build that it tested last, where other commands look.
+
+    The night itself judges from its own journals, since CI may keep nothing else."""
+    for period in absent_periods(result, earlier):
+        schedule, answer = period.schedule, period.answer
+        builds = [run.fingerprint for run in period.clean if run.fingerprint != Fingerprint()]
+        if schedule and builds and answer.conclusion is Conclusion.GONE and not answer.is_from_journal:
+            fix = Fix(schedule.observation, answer.before, answer.after)
+            record_fix(schedule.journal, fix, builds[-1], result.folder.parent)
+
+
+def _real_run_to_shrink(group: FailureGroup, result: NightlyResult) -> CellRun | None:
     failing = [entry for entry in result.runs if entry.shows(group) and not entry.build_failed]
     if any(entry.simulated or entry.replays(group) for entry in failing):
         return None  # a simulation repeats exactly, and a replay already has a short schedule
@@ -237,7 +253,7 @@ def short_schedules(
 
 
 def further_run(
-    template: PlannedRun, finished: Sequence[JournalEntry], planned: Sequence[PlannedRun], **options: Any
+    template: PlannedRun, finished: Sequence[CellRun], planned: Sequence[PlannedRun], **options: Any
 ) -> PlannedRun:
     """Returns a copy of `template` with these options, numbered after all other runs of its cell."""
     number = 1 + max(run.number for runs in (finished, planned) for run in runs if run.cell == template.cell)

@@ -24,13 +24,14 @@ from raftstorm.harness.nightly.shrink_task import NO_TIME, shrink_in_worker
 from raftstorm.harness.options.experiment import OPTIONS, Experiment
 from raftstorm.harness.shrink.real.recording import main_failure
 from raftstorm.harness.shrink.replay.attempts import journal_of
-from raftstorm.harness.trials.witnesses import needs_of, witness_of
+from raftstorm.harness.shrink.replay.baselines import baseline_of
 from raftstorm.results.analysis.failure_signature import DELETED_VALUE, FailureGroup, ObservedFailure
 from raftstorm.results.analysis.likeness import (
     may_be_same,
 )
 from raftstorm.results.analysis.same_failure import failure_groups
-from raftstorm.results.nightly.journal_entry import JournalEntry, ShortSchedule, run_id
+from raftstorm.results.bugs.short_schedule import ShortSchedule
+from raftstorm.results.nightly.journal_entry import CellRun, run_id
 from raftstorm.results.nightly.reader import ENTRY_LINES, SHRUNK, NightlyResult
 from raftstorm.results.storage.masking import secret_parameters
 from raftstorm.results.storage.replay_command import NOT_REPLAYED, explicit_options
@@ -40,7 +41,7 @@ FOLDER: Final = "small"
 SCHEDULES: Final = "schedules"
 MAX_MINUTES_PER_RUN: Final = 2.0
 MAX_MINUTES_PER_REAL_RUN: Final = 15.0
-MIN_TRIALS: Final = 4
+MIN_ATTEMPTS: Final = 4
 """Shrinking on real nodes repeats the failure, tries something smaller, and measures that twice."""
 CELL_OPTIONS: Final = NOT_REPLAYED | {"cluster", "services", "expected"}
 """The options that a short schedule never changes."""
@@ -62,7 +63,7 @@ def shrink_failures(result: NightlyResult, progress: BatchProgress) -> None:
                     journal.append(shrunk)
 
 
-def _shrink(folder: Path, entry: JournalEntry, progress: BatchProgress) -> JournalEntry:
+def _shrink(folder: Path, entry: CellRun, progress: BatchProgress) -> CellRun:
     """Returns the entry for the shrunk run, or the original if shrinking fails or loses one of its failures."""
     assert entry.run is not None
     target = RunFolder(folder / FOLDER / Path(entry.run).name)
@@ -101,7 +102,7 @@ def _as_in_shrunk_run(observed: ObservedFailure, shrunk_groups: Sequence[Failure
 
 def find_short_schedule(
     source: RunFolder, group: FailureGroup, run: PlannedRun, progress: BatchProgress, run_s: float = 0.0
-) -> JournalEntry | str:
+) -> CellRun | str:
     """Shrinks `source`, a run on real nodes with the failure `group`, and stores the result as the new `run`.
 
     `run_s` is how long the source took.
@@ -111,7 +112,7 @@ def find_short_schedule(
         return "`raftstorm shrink` would keep another failure of its run"
     target = RunFolder(run.folder)
     minutes = min(MAX_MINUTES_PER_REAL_RUN, progress.time_left_s() / 2 / 60)  # the other half is left for bisection
-    if 60 * minutes < min(MIN_TRIALS * run_s, 60 * MAX_MINUTES_PER_REAL_RUN):
+    if 60 * minutes < min(MIN_ATTEMPTS * run_s, 60 * MAX_MINUTES_PER_REAL_RUN):
         return NO_TIME
     secrets = secret_parameters(source.info().options, run.experiment.param)
     shrunk = shrink_in_worker(source, target, minutes, progress, secrets)
@@ -129,19 +130,18 @@ def find_short_schedule(
         scenarios=tuple(target.info().options.get("scenario", ())),
         failed=shrunk.failed,
         runs=shrunk.runs,
-        sighting=main_failure(target),
+        observation=main_failure(target),
     )
-    entry = stored_entry(replay_of(run, with_needs(schedule, target)), target.verdict() or {})
+    entry = stored_entry(replay_of(run, with_needs(schedule, target)), target.stored_verdict())
     return msgspec.structs.replace(entry, run=run.relative_folder)
 
 
 def with_needs(schedule: ShortSchedule, shrunk: RunFolder) -> ShortSchedule:
-    verdict = shrunk.stored_verdict()
-    needs = needs_of(schedule.sighting, verdict, witness_of(verdict, shrunk))
+    needs = msgspec.structs.replace(baseline_of(schedule.observation, shrunk), build={})  # a night restores no images
     return msgspec.structs.replace(schedule, needs=needs, journal=journal_of(shrunk))
 
 
-def record_shrink_error(folder: Path, entry: JournalEntry, reason: str) -> None:
+def record_shrink_error(folder: Path, entry: CellRun, reason: str) -> None:
     with Journal(folder / SHRUNK, ENTRY_LINES) as journal:
         journal.append(msgspec.structs.replace(entry, shrink_error=reason))
 

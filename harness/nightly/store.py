@@ -29,7 +29,7 @@ from raftstorm.harness.nightly.plan import Shard
 from raftstorm.harness.provenance.stored_code import Origin, sign
 from raftstorm.harness.run.naming import MAX_SEED
 from raftstorm.harness.toml_file import read_toml
-from raftstorm.results.nightly.journal_entry import JournalEntry
+from raftstorm.results.nightly.journal_entry import CellRun
 from raftstorm.results.nightly.reader import ENTRY_LINES, JOURNAL, NightlyResult, read_results
 from raftstorm.results.storage.migration.nights import FORMAT
 from raftstorm.results.storage.store import LATEST, point_latest, write_atomically
@@ -64,14 +64,14 @@ class Manifest(msgspec.Struct, kw_only=True, frozen=True):
 class NightlyStore:
     """An open, locked result directory."""
 
-    def __init__(self, folder: Path, manifest: Manifest, journal: Journal[JournalEntry]) -> None:
+    def __init__(self, folder: Path, manifest: Manifest, journal: Journal[CellRun]) -> None:
         self.folder = folder
         self.manifest = manifest
         self.runs = folder / RUNS
         self.entries = [*journal.read()]
         self._journal = journal
 
-    def add(self, entry: JournalEntry) -> None:
+    def add(self, entry: CellRun) -> None:
         self._journal.append(entry)
         self.entries.append(entry)
 

@@ -43,7 +43,7 @@ class Match(NamedTuple):
     """How long after the line that was."""
 
 
-class Sighting(NamedTuple):
+class Observation(NamedTuple):
     line: str
     read_at: float
     """On the monotonic clock, which all processes share."""
@@ -145,20 +145,20 @@ def watch(
     deadline = time.monotonic() + timeout_s
     search = partial(_find_line, path, offset, compile_pattern(pattern), skip, stop_file, deadline)
     with closing(_ChildSearch(search)) as child:  # its end takes a while, and so comes after the freeze
-        sighting = child.result(stop_file, deadline)
-        if sighting is None:
+        observation = child.result(stop_file, deadline)
+        if observation is None:
             return None
-        while (left_s := sighting.read_at + delay_s - time.monotonic()) > 0:
+        while (left_s := observation.read_at + delay_s - time.monotonic()) > 0:
             if os.path.exists(stop_file):
                 return None
             time.sleep(min(left_s, STOP_POLL_INTERVAL_S))
-        pids, stopped_at = ([], sighting.read_at) if server is None else freeze(*server)
-    return Match(sighting.line, pids, round(sighting.age_s + stopped_at - sighting.read_at, 4))
+        pids, stopped_at = ([], observation.read_at) if server is None else freeze(*server)
+    return Match(observation.line, pids, round(observation.age_s + stopped_at - observation.read_at, 4))
 
 
 def _find_line(
     path: str, offset: int, pattern: re.Pattern[str], skip: int, stop_file: str, deadline: float
-) -> Sighting | None:
+) -> Observation | None:
     log = Log(path, offset, stop_file)  # the process's exit closes it, which takes milliseconds
     while (lines := log.next_lines(deadline)) is not None:
         read_at = time.monotonic()
@@ -166,7 +166,7 @@ def _find_line(
             if not pattern.search(line, 0, MAX_LINE_CHARS):
                 continue
             if not skip:
-                return Sighting(line[:MAX_LINE_CHARS], read_at, log.age_s)
+                return Observation(line[:MAX_LINE_CHARS], read_at, log.age_s)
             skip -= 1
     return None
 
@@ -174,7 +174,7 @@ def _find_line(
 class _ChildSearch:
     """Runs a search in a child process, which writes one line of JSON: the result, or the message of an error."""
 
-    def __init__(self, search: Callable[[], Sighting | None]) -> None:
+    def __init__(self, search: Callable[[], Observation | None]) -> None:
         parent = os.getpid()
         reading, writing = os.pipe()
         self._output = os.fdopen(reading, "rb")
@@ -183,7 +183,7 @@ class _ChildSearch:
             if self._pid == 0:
                 _report(search, writing, parent)
 
-    def result(self, stop_file: str, deadline: float) -> Sighting | None:
+    def result(self, stop_file: str, deadline: float) -> Observation | None:
         """A child that is stuck in a pattern notices neither the stop file nor the deadline."""
         while not select.select([self._output], [], [], STOP_POLL_INTERVAL_S)[0]:
             if os.path.exists(stop_file) or time.monotonic() > deadline:
@@ -194,7 +194,7 @@ class _ChildSearch:
         result = json.loads(line)
         if isinstance(result, str):
             raise OSError(result)
-        return None if result is None else Sighting(*result)
+        return None if result is None else Observation(*result)
 
     def close(self) -> None:
         os.kill(self._pid, SIGKILL)
@@ -202,8 +202,8 @@ class _ChildSearch:
         self._output.close()
 
 
-def _report(search: Callable[[], Sighting | None], output: int, parent: int) -> NoReturn:
-    result: Sighting | str | None
+def _report(search: Callable[[], Observation | None], output: int, parent: int) -> NoReturn:
+    result: Observation | str | None
     try:
         try:
             die_with_parent(parent)

@@ -10,13 +10,12 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final, Protocol, runtime_checkable
 
-import msgspec
-
 from raftstorm.harness.backends.source_digest import digest_of, digest_of_files
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.options.plan import Plan
 from raftstorm.harness.plugins.system_loader import split
 from raftstorm.harness.schedules import Script, write_script
+from raftstorm.results.bugs.fingerprint import Fingerprint
 from raftstorm.results.storage.migration.reproducers import options_to_digest
 from raftstorm.results.storage.replay_command import NOT_REPLAYED, explicit_options
 from raftstorm.results.storage.run_info import RunInfo
@@ -32,37 +31,6 @@ _FOR_RANDOM_FAULTS: Final = ("nemesis", "nemesis-interval", "schedule-shape")
 class BuildsServers(Protocol):
     def source_digests(self) -> Mapping[str, str]:
         """Returns the fields `sources` and `services` for what a backend builds and configures."""
-
-
-class Fingerprint(msgspec.Struct, frozen=True, omit_defaults=True):
-    """An empty digest is unknown, and is no evidence of a change."""
-
-    test: str = ""
-    """The faults, the load and the checks."""
-    settings: str = ""
-    client: str = ""
-    services: str = ""
-    """The commands, variables and mounted files of a compose file's services."""
-    program: str = ""
-    """The executable, the images that the run did not build, or else the servers' version."""
-    built: str = ""
-    sources: str = ""
-    """The files from which the images were built, or else the git tree."""
-
-    def changes_since(self, old: Fingerprint) -> list[str]:
-        """Names the parts of the system that are known to differ."""
-
-        def differs(name: str) -> bool:
-            return len({getattr(old, name), getattr(self, name)} - {""}) > 1
-
-        has_new_sources = differs("sources") and (differs("built") or not self.built)
-        changes = {
-            "the build": differs("program") or has_new_sources,
-            "a setting": differs("settings"),
-            "the client": differs("client"),
-            "a service's configuration or a mounted file": differs("services"),
-        }
-        return [name for name, has_changed in changes.items() if has_changed]
 
 
 def digests_of(plan: Plan) -> dict[str, str]:

@@ -7,13 +7,15 @@ from functools import partial
 from typing import Any, Final
 
 from raftstorm.harness.control_socket.server import ControlServer
+from raftstorm.harness.options.experiment import run_command
 from raftstorm.harness.options.plan import Plan
 from raftstorm.harness.run.interrupts import interruptible
-from raftstorm.harness.run.progress import Display
+from raftstorm.harness.run.progress import Display, Progress, quiet_display
 from raftstorm.harness.run.real.real_run import run_on_real_nodes
 from raftstorm.harness.run.record import RunRecord
 from raftstorm.harness.run.restarts import with_restarts
 from raftstorm.harness.run.simulated_run import run_live_simulation, run_simulation
+from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import decode_verdict
 
@@ -52,3 +54,14 @@ def _end_event(verdict: Mapping[str, Any], folder: RunFolder) -> dict[str, Any]:
     text = summary(decode_verdict(verdict), folder.report_path, width=SUMMARY_COLUMNS)
     outcome = verdict["verdict"]
     return {"event": "end", "text": outcome, "verdict": outcome, "run": verdict["run"], "summary": text}
+
+
+def store_simulation(plan: Plan, folder: RunFolder, command: str | None = None) -> RunRecord:
+    """Repeats a simulation that has run in memory as a stored run. Raises StoreError.
+
+    The run records `command`, or else the one that has its options."""
+    plan = plan.with_request(command=command or run_command(plan.experiment), runs_to_end=True)
+    record = execute_run(plan, folder, quiet_display(Progress()))
+    if record.folder is None:
+        raise StoreError(record.content["not_kept"])
+    return record

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
@@ -11,14 +11,15 @@ from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.history import History, decode
 from raftstorm.checkers.raft.polled_invariants import PolledInvariants
 from raftstorm.checkers.raft.scenario_log import check_plays, judged
-from raftstorm.checkers.verdict import Result
+from raftstorm.checkers.verdict import Result, Verdict, merge
 from raftstorm.harness.checking.stored_run import incomplete_run_results, run_checkers
-from raftstorm.harness.checking.verdict_json import verdict_object
+from raftstorm.harness.checking.verdict_json import serialize_anomalies, verdict_object
 from raftstorm.harness.driver.recovery.replica_comparison import compare_states
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.expected import with_expected
 from raftstorm.results.analysis.cause.verdict_json import with_causes
 from raftstorm.results.storage.run_info import decode_run
+from raftstorm.results.storage.stored_verdict import StoredVerdict, decode_verdict
 from raftstorm.results.views.contained import with_explanation
 
 if TYPE_CHECKING:
@@ -56,6 +57,15 @@ def explained(verdict: Mapping[str, Any], simulated: Simulated, history: History
     evidence, experiment = evidence_of(simulated, history), simulated.experiment
     with_cause = with_explanation({**verdict}, "the causes", lambda each: with_causes(each, evidence))
     return with_expected(with_cause, experiment.expected, experiment.system, evidence)
+
+
+def brief_verdict(results: Sequence[Result], simulated: Simulated, history: History) -> StoredVerdict:
+    """Returns only the checkers' results and the causes. The statistics of a whole verdict would slow a search down."""
+    outcome = merge(result.verdict for result in results)
+    verdict = {"verdict": outcome.value, "checkers": msgspec.to_builtins(results)}
+    if outcome is not Verdict.INVALID:
+        return decode_verdict(verdict)
+    return decode_verdict(explained(verdict | {"anomalies": serialize_anomalies(results)}, simulated, history))
 
 
 def verdict_in_memory(simulated: Simulated) -> dict[str, Any]:

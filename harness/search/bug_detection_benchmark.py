@@ -15,13 +15,14 @@ import msgspec
 
 from raftstorm.harness.batch.journal import Journal
 from raftstorm.harness.batch.progress import BatchProgress
+from raftstorm.harness.batch.simulation_task import SimulationPool
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.search.findings_json import findings_json
 from raftstorm.harness.search.strategy import Strategy
-from raftstorm.harness.trials.totals import SearchTotals
-from raftstorm.harness.trials.trial import TrialOutcome, TrialRunner
 from raftstorm.results.analysis.failure_signature import ObservedFailure
+from raftstorm.results.bugs.finished_run import FinishedRun
+from raftstorm.results.bugs.totals import SearchTotals
 from raftstorm.results.storage.journal_lines import LineFormat
 from raftstorm.results.storage.migration import searches
 
@@ -47,7 +48,7 @@ class HuntEntry(msgspec.Struct, kw_only=True, frozen=True, tag="run"):
     """None for the bug-free control."""
     wall_s: float
     """The total time spent on this bug so far."""
-    outcome: TrialOutcome
+    outcome: FinishedRun
 
 
 _LINES: Final = LineFormat[HuntSettings | HuntEntry](HuntSettings | HuntEntry, searches.HUNT_STEPS)
@@ -57,19 +58,19 @@ _LINES: Final = LineFormat[HuntSettings | HuntEntry](HuntSettings | HuntEntry, s
 class BugResult(SearchTotals):
     bug: str | None
     wall_s: float = 0.0
-    outcomes: dict[int, TrialOutcome] = field(default_factory=dict)
+    outcomes: dict[int, FinishedRun] = field(default_factory=dict)
 
     @property
     def name(self) -> str:
         return self.bug or "(no bug)"
 
     @property
-    def found(self) -> TrialOutcome | None:
+    def found(self) -> FinishedRun | None:
         return self.failures[0] if self.failures else None
 
     @property
     def findings(self) -> Sequence[ObservedFailure]:
-        return self.found.findings if self.found else ()
+        return self.found.unexpected if self.found else ()
 
 
 class HuntStore:
@@ -134,7 +135,7 @@ class Hunt:
         out_of_runs = self.runs_per_bug is not None and result.runs >= self.runs_per_bug
         return result.found is not None or result.wall_s >= self.seconds_per_bug or out_of_runs
 
-    def run(self, bugs: Sequence[str | None], runner: TrialRunner, progress: BatchProgress) -> Iterator[BugResult]:
+    def run(self, bugs: Sequence[str | None], runner: SimulationPool, progress: BatchProgress) -> Iterator[BugResult]:
         """Yields the result for each bug once it is final, including results from earlier sessions."""
         with self.store.journal:
             for result in map(self.store.result, bugs):
@@ -144,7 +145,7 @@ class Hunt:
                     return
                 yield result
 
-    def _hunt_bug(self, result: BugResult, runner: TrialRunner, progress: BatchProgress) -> None:
+    def _hunt_bug(self, result: BugResult, runner: SimulationPool, progress: BatchProgress) -> None:
         progress.begin(result.name)
         progress.status = lambda: [f"{result.runs} runs, {result.virtual_s / 60:.1f} virtual minutes"]
         started_s = progress.now_s() - result.wall_s

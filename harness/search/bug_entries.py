@@ -1,6 +1,6 @@
 """The list of bugs that a search shows, and stores in bugs.json.
 
-bugs.py groups the failures into bugs. This module turns each bug into a `BugEntry`, which has all that a user is shown:
+Each `Bug` (results/bugs/bug_list.py) becomes a `BugEntry`, which has all that a user is shown:
 its symptoms, its schedule, the runs that reproduce it, and the `--expected` patterns that pass over it. The terminal,
 the search's page, `--json`, a night's summary and `serve` all format these entries, so they cannot disagree.
 
@@ -23,12 +23,9 @@ from msgspec.structs import replace
 
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.limits import Limit
-from raftstorm.harness.search.bugs import CARRIED_OVER, Bug, Reduction, list_bugs
 from raftstorm.harness.search.search_store import SearchStore
+from raftstorm.harness.shrink.real.attempt import UNCONFIRMED, Target, unreduced_name
 from raftstorm.harness.shrink.real.search import STRICT_ONLY
-from raftstorm.harness.shrink.real.trials import UNCONFIRMED, Target, unreduced_name
-from raftstorm.harness.trials.occurrences import Occurrence
-from raftstorm.harness.trials.trial import TrialOutcome
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.expected_patterns import matching_pattern, narrowest_pattern
 from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, ObservedFailure, failure_title
@@ -39,9 +36,12 @@ from raftstorm.results.analysis.likeness import (
 )
 from raftstorm.results.analysis.same_failure import examples_of, failure_groups
 from raftstorm.results.analysis.sent_requests import describe_forms, forms_by_use
+from raftstorm.results.bugs.bug_list import CARRIED_OVER, Bug, Reduction, ranked_bugs
+from raftstorm.results.bugs.finished_run import FinishedRun
+from raftstorm.results.bugs.occurrences import Occurrence
+from raftstorm.results.bugs.short_schedule import ShortSchedule
 from raftstorm.results.nightly.artifacts import REPRODUCER, repeat_command
 from raftstorm.results.nightly.bug_report import encode, explained_alone, read_evidence, report_blocks
-from raftstorm.results.nightly.journal_entry import ShortSchedule
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.journal_lines import LineFormat
 from raftstorm.results.storage.migration import searches
@@ -69,8 +69,8 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
     search_runs: int
     """The number of runs in the whole search."""
     schedule: ShortSchedule | None
-    trials: int = 0
-    """The number of trials that were spent in vain on finding a schedule."""
+    attempts: int = msgspec.field(default=0, name="trials")
+    """The number of attempts that were spent in vain on finding a schedule."""
     patterns: list[str] = []
     """The `--expected` patterns that cover the bug."""
     also_covers: list[int] = []
@@ -99,12 +99,12 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
     """Without a `schedule`, the reproducer that has a run's own faults up to the failure."""
 
     @property
-    def sightings(self) -> list[ObservedFailure]:
+    def observations(self) -> list[ObservedFailure]:
         classes = triggers.classes_in({self.group.primary.trigger}.intersection(triggers.CLASSES))
-        sightings = [
-            replace(each.sighting, classes=classes, has_leader=None, forms=self.used_forms) for each in self.evidence
+        observations = [
+            replace(each.observation, classes=classes, has_leader=None, forms=self.used_forms) for each in self.evidence
         ]
-        return [self.schedule.sighting, *sightings] if self.schedule else sightings
+        return [self.schedule.observation, *observations] if self.schedule else observations
 
     @property
     def group(self) -> FailureGroup:
@@ -143,8 +143,8 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
         parts.append(f"seen in {len(self.seeds)} of the search's {plural(self.search_runs, 'run')}")
         if self.also_as:
             parts.append(self.also_as)
-        if self.trials and not self.schedule:
-            parts.append(f"{plural(self.trials, 'attempt')} found no schedule for it")
+        if self.attempts and not self.schedule:
+            parts.append(f"{plural(self.attempts, 'attempt')} found no schedule for it")
         if self.possibly_same_as:
             parts.append(f"the schedule of {self.possibly_same_as} has shown this symptom too")
         return "; ".join(parts)
@@ -319,7 +319,7 @@ _LIST_FORMAT: Final = LineFormat[_StoredList](_StoredList, searches.BUG_LIST_STE
 
 
 def bug_entries(
-    store: SearchStore, outcomes: Sequence[TrialOutcome], runs: int = 0, *, save: bool = False
+    store: SearchStore, outcomes: Sequence[FinishedRun], runs: int = 0, *, save: bool = False
 ) -> list[BugEntry]:
     """Returns a search's list of bugs. Raises BadInput.
 
@@ -347,7 +347,7 @@ def bug_entries(
     amend("the explanation", lambda entry: _explained(entry, bugs, store, reductions))
     entries = _without_repeated_examples(entries)
     amend("the explanation", lambda entry: replace(entry, obscured_by=_obscured_by(entry, entries)))
-    if earlier := [sighting for bug in store.earlier_bugs.read() for sighting in bug.sightings]:
+    if earlier := [observation for bug in store.earlier_bugs.read() for observation in bug.observations]:
         amend("the status", lambda entry: replace(entry, status=_status(entry, earlier)))
     if save:
         amend("the bug report", lambda entry: entry.write_unreduced_report(store))
@@ -359,29 +359,29 @@ def bug_entries(
 
 def _obscured_by(entry: BugEntry, entries: Sequence[BugEntry]) -> int | None:
     others = () if entry.schedule else entries
-    return next((each.number for each in others if is_obscured_by(entry.sightings[0], each.sightings[0])), None)
+    return next((each.number for each in others if is_obscured_by(entry.observations[0], each.observations[0])), None)
 
 
 def _status(entry: BugEntry, earlier: Sequence[ObservedFailure]) -> str:
-    return "still failing" if any(is_same(each, entry.sightings[0], Repeats.TEST) for each in earlier) else "new"
+    return "still failing" if any(is_same(each, entry.observations[0], Repeats.TEST) for each in earlier) else "new"
 
 
-def not_seen_again(store: SearchStore, outcomes: Sequence[TrialOutcome]) -> list[str]:
+def not_seen_again(store: SearchStore, outcomes: Sequence[FinishedRun]) -> list[str]:
     """Describes the bugs of the last search of the same test that none of these runs has shown."""
     texts = []
     for bug in store.earlier_bugs.read():
-        if bug.sightings and not any(map(Target(bug.sightings[0]).reproductions, outcomes)):
+        if bug.observations and not any(map(Target(bug.observations[0]).reproductions, outcomes)):
             tried = (
                 f"nor in {plural(bug.passed, 'run')} of its reproducer" if bug.passed else "no reproducer was checked"
             )
             if bug.fix:
                 tried = f"gone: its reproducer failed in {bug.fix.before} before, and in {bug.fix.after} now"
-            texts.append(f"{bug.sightings[0].description} (from search {plain(bug.search, 80)}; {tried})")
+            texts.append(f"{bug.observations[0].description} (from search {plain(bug.search, 80)}; {tried})")
     return list(dict.fromkeys(texts))
 
 
-def numbered_bugs(outcomes: Sequence[TrialOutcome], reductions: Sequence[Reduction]) -> dict[int, Bug]:
-    return dict(enumerate(filter(_was_seen, list_bugs(outcomes, reductions)), start=1))
+def numbered_bugs(outcomes: Sequence[FinishedRun], reductions: Sequence[Reduction]) -> dict[int, Bug]:
+    return dict(enumerate(filter(_was_seen, ranked_bugs(outcomes, reductions)), start=1))
 
 
 def _without_repeated_examples(entries: Sequence[BugEntry]) -> list[BugEntry]:
@@ -410,7 +410,7 @@ def _bare_entry(number: int, bug: Bug, store: SearchStore, runs: int) -> BugEntr
     occurrences = _examples_first(bug)
     run_names = (store.run_name(occurrence.outcome) for occurrence in occurrences)
     symptom_ids = [symptom.id for occurrence in occurrences for symptom in occurrence.group.symptoms]
-    files = (f"{store.run_name(each.outcome)}/{unreduced_name(each.sighting)}" for each in bug.occurrences)
+    files = (f"{store.run_name(each.outcome)}/{unreduced_name(each.observation)}" for each in bug.occurrences)
     return BugEntry(
         unreduced="" if bug.schedule else next((name for name in files if (store.folder / name).exists()), ""),
         number=number,
@@ -437,7 +437,7 @@ def _explained(
     return replace(
         entry,
         evidence=_one_for_each_symptom(replace(example, failure=entry.group.primary), _examples_first(bug)),
-        trials=_unsuccessful_trials(bug, reductions),
+        attempts=_unsuccessful_attempts(bug, reductions),
         patterns=patterns,
         also_covers=[number for number, other in others.items() if _is_covered(other, patterns)],
         possibly_same_as=None if bug.schedule else _first_whose_schedule_shows(bug, others),
@@ -447,7 +447,7 @@ def _explained(
 
 
 def _used_forms(bug: Bug) -> tuple[str, ...]:
-    used = [bug.schedule.sighting.forms] if bug.schedule else [occurrence.forms for occurrence in bug.occurrences]
+    used = [bug.schedule.observation.forms] if bug.schedule else [occurrence.forms for occurrence in bug.occurrences]
     return tuple(forms_by_use(used)) if all(used) else ()
 
 
@@ -476,9 +476,9 @@ def _one_for_each_symptom(main: ObservedFailure, occurrences: Sequence[Occurrenc
     return tuple(evidence.values())
 
 
-def _unsuccessful_trials(bug: Bug, reductions: Sequence[Reduction]) -> int:
+def _unsuccessful_attempts(bug: Bug, reductions: Sequence[Reduction]) -> int:
     for_this_bug = [reduction for reduction in reductions if any(map(reduction.was_for, bug.occurrences))]
-    return sum(reduction.trials for reduction in for_this_bug if reduction.schedule is None)
+    return sum(reduction.attempts for reduction in for_this_bug if reduction.schedule is None)
 
 
 def _first_whose_schedule_shows(unreduced: Bug, bugs: Mapping[int, Bug]) -> int | None:
@@ -496,9 +496,14 @@ def _patterns(bug: Bug) -> list[str]:
     seen += [(_matched_symptom(each, forms), each.after) for each in bug.occurrences]
     patterns = []
     for failure in dict.fromkeys(failure for failure, _ in seen):
-        circumstances = [set(after) for other, after in seen if is_same(other, failure)]
+        circumstances = [set(after) for other, after in seen if _has_same_pattern(other, failure)]
         patterns.append(narrowest_pattern(failure, _common_circumstance(bug, circumstances)))
     return list(dict.fromkeys(patterns))
+
+
+def _has_same_pattern(one: Failure, other: Failure) -> bool:
+    """Two kinds of anomaly may be one symptom, but a pattern names only one of them."""
+    return is_same(one, other) and bool(one.rule or one.shown_kind == other.shown_kind)
 
 
 def _matched_symptom(occurrence: Occurrence, forms: tuple[str, ...]) -> Failure:

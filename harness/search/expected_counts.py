@@ -12,11 +12,11 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from raftstorm.harness.trials.trial import TrialOutcome
 from raftstorm.results.analysis.expected_patterns import matching_pattern
 from raftstorm.results.analysis.failure_signature import FailureGroup, failure_title
 from raftstorm.results.analysis.same_failure import restore_groups
 from raftstorm.results.analysis.triggers import narrowest
+from raftstorm.results.bugs.finished_run import FinishedRun
 
 
 class CoveredFailure(NamedTuple):
@@ -31,15 +31,15 @@ class CoveredFailure(NamedTuple):
 
 class ExpectedCount(NamedTuple):
     pattern: str
-    outcomes: list[TrialOutcome]
+    outcomes: list[FinishedRun]
     """The runs in which the pattern covered a failure."""
     failures: list[CoveredFailure]
 
-    def by_circumstance(self) -> dict[str, list[TrialOutcome]]:
+    def by_circumstance(self) -> dict[str, list[FinishedRun]]:
         """Groups the runs by what their failure came after, such as "failover". A run may be in several groups.
 
         Runs without circumstances, such as simulated ones, are under the empty string."""
-        runs: dict[str, list[TrialOutcome]] = {}
+        runs: dict[str, list[FinishedRun]] = {}
         for outcome in self.outcomes:
             symptoms = _covered_symptoms(outcome, self.pattern)
             circumstances = [narrowest(each.after) for symptom in symptoms for each in symptom.evidence]
@@ -54,13 +54,13 @@ class _FailureKey(NamedTuple):
     matched: bool
 
 
-def count_expected(patterns: Sequence[str], outcomes: Sequence[TrialOutcome], system: str) -> Iterator[ExpectedCount]:
+def count_expected(patterns: Sequence[str], outcomes: Sequence[FinishedRun], system: str) -> Iterator[ExpectedCount]:
     for pattern in dict.fromkeys(patterns):
         covered = [outcome for outcome in outcomes if _covered_symptoms(outcome, pattern)]
         yield ExpectedCount(pattern, covered, _covered_failures(covered, pattern, system))
 
 
-def _covered_failures(outcomes: Sequence[TrialOutcome], pattern: str, system: str) -> list[CoveredFailure]:
+def _covered_failures(outcomes: Sequence[FinishedRun], pattern: str, system: str) -> list[CoveredFailure]:
     """Returns the failures that a pattern has matched, and then their consequences."""
     runs: Counter[_FailureKey] = Counter()
     first_text: dict[_FailureKey, str] = {}
@@ -73,11 +73,11 @@ def _covered_failures(outcomes: Sequence[TrialOutcome], pattern: str, system: st
     return sorted(failures, key=lambda failure: failure.matched, reverse=True)
 
 
-def _covered_symptoms(outcome: TrialOutcome, pattern: str) -> list[FailureGroup]:
+def _covered_symptoms(outcome: FinishedRun, pattern: str) -> list[FailureGroup]:
     """Returns the failures that a pattern has covered in a run, the last first, each with only its first symptom."""
     return [
         FailureGroup(tuple(each for each in group.evidence if each.failure == group.primary))
-        for group in reversed(restore_groups(outcome.expected))
+        for group in reversed(restore_groups(outcome.covered))
         if group.primary.pattern == pattern
     ]
 

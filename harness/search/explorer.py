@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from itertools import count, islice
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.batch.executors import T
@@ -14,12 +14,15 @@ from raftstorm.harness.node_coverage.node_coverage import NodeCoverage
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.search.search_store import SearchStore
 from raftstorm.harness.search.strategy import Strategy
-from raftstorm.harness.trials.totals import SearchTotals
-from raftstorm.harness.trials.trial import TrialOutcome
+from raftstorm.results.bugs.finished_run import FinishedRun
+from raftstorm.results.bugs.totals import SearchTotals
+
+MAX_CONSECUTIVE_ERRORS: Final = 10
+"""A search stops once this many runs in a row have hit a harness error."""
 
 
 class Runner(Protocol[T]):
-    def run(self, tasks: Iterable[T], tick: Callable[[], object], /) -> Iterator[tuple[T, TrialOutcome]]: ...
+    def run(self, tasks: Iterable[T], tick: Callable[[], object], /) -> Iterator[tuple[T, FinishedRun]]: ...
 
 
 class SearchStrategy(Protocol):
@@ -29,8 +32,8 @@ class SearchStrategy(Protocol):
         runs: Iterable[tuple[int, int]],
         should_stop: Callable[[], bool],
         tick: Callable[[], object],
-    ) -> Iterator[tuple[Any, TrialOutcome]]:
-        """Runs a trial for each pair of a run number and a seed, until `should_stop` returns True."""
+    ) -> Iterator[tuple[Any, FinishedRun]]:
+        """Runs a run for each pair of a run number and a seed, until `should_stop` returns True."""
 
 
 class Explorer:
@@ -43,41 +46,45 @@ class Explorer:
         """Set if the search tests a repository's own node."""
         self.totals = SearchTotals()
         self.session_runs = 0
-        self.journal_error = ""
+        self.stop_reason = ""
         """Why the search had to stop: its journal cannot be written, or its runs cannot start."""
         self._experiment = experiment
         self._store = store
         self.keep_going = keep_going
         self._has_failure = False
+        self._consecutive_errors = 0
 
     def explore(
         self,
         runner: Runner[T],
         progress: BatchProgress,
         max_runs: int | None,
-        create_strategy: Callable[[list[TrialOutcome]], SearchStrategy] | None = None,
-    ) -> Iterator[tuple[T, TrialOutcome]]:
-        """Runs trials and yields those that fail.
+        create_strategy: Callable[[list[FinishedRun]], SearchStrategy] | None = None,
+    ) -> Iterator[tuple[T, FinishedRun]]:
+        """Runs runs and yields those that fail.
 
-        `create_strategy` receives the outcomes in the journal. Without it, the trials are simulated."""
+        `create_strategy` receives the outcomes in the journal. Without it, the runs are simulated."""
         with self._store.journal as journal:
             finished = [*journal.read()]
             for outcome in finished:
                 self.totals.add(outcome)
             strategy = create_strategy(finished) if create_strategy else self._simulator_strategy(finished)
             runs = islice(self._remaining_runs(finished), max_runs)
-            for trial, outcome in strategy.run(runner, runs, lambda: self._should_stop(progress), progress.refresh):
+            for task, outcome in strategy.run(runner, runs, lambda: self._should_stop(progress), progress.refresh):
                 self.totals.add(outcome)
                 self.session_runs += 1
                 try:
                     journal.append(outcome)
                 except CannotRun as error:  # a failure must still be reported
-                    self.journal_error = str(error)
+                    self.stop_reason = str(error)
+                self._consecutive_errors = self._consecutive_errors + 1 if outcome.error else 0
+                if self._consecutive_errors == MAX_CONSECUTIVE_ERRORS:
+                    self.stop_reason = f"{MAX_CONSECUTIVE_ERRORS} runs in a row hit a harness error"
                 if outcome.verdict is Verdict.INVALID:
                     self._has_failure = True
-                    yield trial, outcome
+                    yield task, outcome
 
-    def _simulator_strategy(self, finished: list[TrialOutcome]) -> SearchStrategy:
+    def _simulator_strategy(self, finished: list[FinishedRun]) -> SearchStrategy:
         return Strategy(self._experiment, self._store.settings.varied, finished, coverage=True, node=self.coverage)
 
     @property
@@ -86,9 +93,9 @@ class Explorer:
         return self._has_failure and not self.keep_going
 
     def _should_stop(self, progress: BatchProgress) -> bool:
-        return bool(self.journal_error) or progress.should_stop() or self.has_its_result
+        return bool(self.stop_reason) or progress.should_stop() or self.has_its_result
 
-    def _remaining_runs(self, finished: list[TrialOutcome]) -> Iterator[tuple[int, int]]:
+    def _remaining_runs(self, finished: list[FinishedRun]) -> Iterator[tuple[int, int]]:
         """Returns the unused run numbers, each paired with an unused seed."""
         used_numbers = {outcome.number for outcome in finished}
         used_seeds = {outcome.seed for outcome in finished if not outcome.fork}  # a fork borrows another run's seed

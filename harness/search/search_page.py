@@ -20,8 +20,8 @@ from raftstorm.harness.search.bug_entries import bug_entries, headings_of, not_s
 from raftstorm.harness.search.real.summary import add_up, avoided_in, item_rows, version_notice
 from raftstorm.harness.search.real.survey_results import survey_table
 from raftstorm.harness.search.search_store import SearchStore
-from raftstorm.harness.trials.totals import SearchTotals
-from raftstorm.harness.trials.trial import TrialOutcome
+from raftstorm.results.bugs.finished_run import FinishedRun
+from raftstorm.results.bugs.totals import SearchTotals
 from raftstorm.results.nightly.bug_report import stored_bug_report
 from raftstorm.results.storage.sanitize import printable
 from raftstorm.results.storage.store import write_atomically
@@ -45,7 +45,7 @@ def write_search_page(store: SearchStore, warnings: Sequence[str] | None = None)
     return store.folder / PAGE
 
 
-def totals_of(outcomes: Sequence[TrialOutcome]) -> SearchTotals:
+def totals_of(outcomes: Sequence[FinishedRun]) -> SearchTotals:
     totals = SearchTotals()
     for outcome in outcomes:
         totals.add(outcome)
@@ -58,10 +58,10 @@ def render_search_page(store: SearchStore, run_page: str | None = PAGE) -> str:
     totals, novelty = totals_of(outcomes), _novelty(outcomes)  # a chart shows the novelty of the runs as bars
     environment = html_environment(Path(__file__).parent, Path(report.__file__).parent / "shared")
     environment.filters["text"] = lambda value: printable(str(value))
-    rows = sorted(zip(outcomes, novelty, strict=True), key=lambda row: not row[0].findings)  # failures first
+    rows = sorted(zip(outcomes, novelty, strict=True), key=lambda row: not row[0].unexpected)  # failures first
     runs_by_pattern: Counter[str] = Counter()
     for outcome in totals.expected:
-        runs_by_pattern.update({finding.failure.pattern for finding in outcome.expected})
+        runs_by_pattern.update({finding.failure.pattern for finding in outcome.covered})
     runs_per_bar = ceil(len(novelty) / MAX_BARS) or 1
     return environment.get_template("search_page.html.j2").render(
         store=store,
@@ -78,7 +78,9 @@ def render_search_page(store: SearchStore, run_page: str | None = PAGE) -> str:
         warnings=_stored_warnings(store),
         reached=add_up(totals.real) if totals.real else None,
         items=item_rows(totals.real),
-        wall_s=sum(outcome.wall_s or (outcome.reach.seconds if outcome.reach else 0.0) for outcome in outcomes),
+        wall_s=sum(
+            outcome.seconds or (outcome.main_phase.seconds if outcome.main_phase else 0.0) for outcome in outcomes
+        ),
         version_notice=version_notice(totals.real),
         tried=_tried(outcomes),
         bars=[sum(novelty[start : start + runs_per_bar]) for start in range(0, len(novelty), runs_per_bar)],
@@ -97,7 +99,7 @@ def _stored_warnings(store: SearchStore) -> list[str]:
     return []
 
 
-def _tried(outcomes: Sequence[TrialOutcome]) -> dict[str, Counter[str]]:
+def _tried(outcomes: Sequence[FinishedRun]) -> dict[str, Counter[str]]:
     """Counts the runs that used each workload and each setting that the search chose."""
     tried = {}
     for title, key in (("Workloads", "workload"), ("Load shapes", "load-shape"), ("Server settings", "param")):
@@ -107,12 +109,12 @@ def _tried(outcomes: Sequence[TrialOutcome]) -> dict[str, Counter[str]]:
     return tried
 
 
-def _novelty(outcomes: Sequence[TrialOutcome]) -> list[int]:
+def _novelty(outcomes: Sequence[FinishedRun]) -> list[int]:
     """Returns how many events each run was the first to see. In the simulator, cluster states take their place."""
     seen: set[object] = set()
     counts = []
     for outcome in outcomes:
         before = len(seen)
-        seen.update(outcome.reach.events if outcome.reach else (state for state, _ in outcome.states))
+        seen.update(outcome.main_phase.events if outcome.main_phase else (state for state, _ in outcome.states))
         counts.append(len(seen) - before)
     return counts

@@ -2,7 +2,7 @@
 
 explore.json      the experiment options and the first seed
 limits.json       what is left of --runs and --minutes
-trials.jsonl      the outcome of every finished trial
+trials.jsonl      the outcome of every finished run
 reductions.jsonl  every attempt to reduce a failure on real nodes; reduced/ has a failing run of each schedule
 earlier.jsonl     the bugs of the last search of the same test
 bugs.json         the list of bugs
@@ -24,10 +24,10 @@ from raftstorm.harness.batch.journal import Journal, read_settings
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.options.loading import normalize
 from raftstorm.harness.provenance.stored_code import Origin, sign
-from raftstorm.harness.search.bugs import Reduction
-from raftstorm.harness.trials.trial import OUTCOME_LINES, TrialOutcome
 from raftstorm.results.analysis.failure_signature import ObservedFailure
-from raftstorm.results.analysis.fix_evidence import Fix
+from raftstorm.results.bugs.bug_list import Reduction
+from raftstorm.results.bugs.finished_run import RUN_LINES, FinishedRun
+from raftstorm.results.bugs.fixes import Fix
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.journal_lines import LineFormat
 from raftstorm.results.storage.migration import searches
@@ -35,6 +35,7 @@ from raftstorm.results.storage.store import RunFolder, write_atomically
 
 ROOT: Final = Path("results/explore")
 SETTINGS_FILE: Final = "explore.json"
+JOURNAL: Final = "trials.jsonl"
 
 
 class SearchSettings(msgspec.Struct, kw_only=True, frozen=True):
@@ -52,7 +53,7 @@ class SearchSettings(msgspec.Struct, kw_only=True, frozen=True):
 
 class EarlierBug(msgspec.Struct, frozen=True):
     search: str
-    sightings: list[ObservedFailure]
+    observations: list[ObservedFailure] = msgspec.field(name="sightings")
     """Its symptoms. The first names it."""
     passed: int
     """The number of runs of its reproducer that did not show it."""
@@ -64,7 +65,7 @@ class SearchStore:
     def __init__(self, folder: Path, settings: SearchSettings) -> None:
         self.folder = folder
         self.settings = settings
-        self.journal = Journal(folder / "trials.jsonl", OUTCOME_LINES)
+        self.journal = Journal(folder / JOURNAL, RUN_LINES)
         self.reductions = Journal(
             folder / "reductions.jsonl", LineFormat[Reduction](Reduction, searches.REDUCTION_STEPS)
         )
@@ -74,10 +75,10 @@ class SearchStore:
     def origin(self) -> Origin:
         return Origin(self.settings.signatures)
 
-    def run_name(self, outcome: TrialOutcome) -> str:
+    def run_name(self, outcome: FinishedRun) -> str:
         return f"runs/trial-{outcome.number}-seed-{outcome.seed}"
 
-    def run_path(self, outcome: TrialOutcome) -> Path:
+    def run_path(self, outcome: FinishedRun) -> Path:
         return self.folder / self.run_name(outcome)
 
     def kept_run(self, name: str) -> Path | None:
@@ -89,7 +90,7 @@ class SearchStore:
 
 
 def create_search(
-    folder: Path, settings: SearchSettings, outcomes: Sequence[TrialOutcome] = (), reductions: Sequence[Reduction] = ()
+    folder: Path, settings: SearchSettings, outcomes: Sequence[FinishedRun] = (), reductions: Sequence[Reduction] = ()
 ) -> SearchStore:
     """The search begins with the `outcomes` and `reductions` of earlier ones, as if they were its own."""
     try:

@@ -19,13 +19,14 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from raftstorm.harness.batch.simulation_task import DEFAULTS, RunWithTrace, SimulationPool, SimulationTask
 from raftstorm.harness.nemesis.commands import load_kinds
 from raftstorm.harness.nemesis.trigger import is_triggered
 from raftstorm.harness.node_coverage.node_coverage import NodeCoverage
 from raftstorm.harness.options.experiment import OPTIONS, Experiment
 from raftstorm.harness.plugins.node.trigger_steps import FOCUSES
-from raftstorm.harness.trials.trial import DEFAULTS, Trial, TrialOutcome, TrialRunner
 from raftstorm.harness.world.random_streams import stream
+from raftstorm.results.bugs.finished_run import FinishedRun
 
 
 class Size(NamedTuple):
@@ -81,13 +82,13 @@ def with_choices(experiment: Experiment, seed: int, choices: Mapping[str, Any]) 
 
 
 class Strategy:
-    """Runs the trials of one search. It chooses the `varied` options."""
+    """Runs the runs of one search. It chooses the `varied` options."""
 
     def __init__(
         self,
         experiment: Experiment,
         varied: Collection[str],
-        finished: Iterable[TrialOutcome],
+        finished: Iterable[FinishedRun],
         *,
         coverage: bool = False,
         node: NodeCoverage | None = None,
@@ -103,30 +104,31 @@ class Strategy:
 
     def run(
         self,
-        runner: TrialRunner,
+        runner: SimulationPool,
         runs: Iterable[tuple[int, int]],
         should_stop: Callable[[], bool],
         tick: Callable[[], object],
-    ) -> Iterator[tuple[Trial, TrialOutcome]]:
-        """Runs a trial for each pair of a run number and a seed, until `should_stop` returns True."""
+    ) -> Iterator[tuple[SimulationTask, FinishedRun]]:
+        """Runs a run for each pair of a run number and a seed, until `should_stop` returns True."""
         for _, same_round in groupby(runs, lambda run: (self._round(run[0]), self._aimed_round_start(run[0]))):
-            trials = (self.trial(*run) for run in takewhile(lambda _: not should_stop(), same_round))
-            for trial, outcome in runner.run(trials, tick):
-                if self._node and outcome.trace:
-                    self._node.add(trial.number, trial.experiment, outcome.trace)
-                outcome = msgspec.structs.replace(outcome, choices=dict(trial.choices), trace=msgspec.UNSET)
+            tasks = (self.task(*run) for run in takewhile(lambda _: not should_stop(), same_round))
+            for task, outcome in runner.run(tasks, tick):
+                if self._node and isinstance(outcome, RunWithTrace):
+                    self._node.add(task.number, task.experiment, outcome.trace)
+                    outcome = outcome.without_trace()
+                outcome = msgspec.structs.replace(outcome, choices=dict(task.choices))
                 self._record(outcome)
-                yield trial, outcome
+                yield task, outcome
             if should_stop():
                 return
 
-    def trial(self, number: int, seed: int) -> Trial:
+    def task(self, number: int, seed: int) -> SimulationTask:
         if self._node is None:
-            return self._trial_with_seed(number, seed)
+            return self._task_with_seed(number, seed)
         aim = self._node.aim(before_number=self._aimed_round_start(number))
         if aim.applies_to(number):
-            seed = aim.choose_seed(seed, lambda each: self._trial_with_seed(number, each).experiment)
-        return replace(self._trial_with_seed(number, seed), is_traced=aim.should_trace(number))
+            seed = aim.choose_seed(seed, lambda each: self._task_with_seed(number, each).experiment)
+        return replace(self._task_with_seed(number, seed), is_traced=aim.should_trace(number))
 
     def _aimed_round_start(self, number: int) -> int:
         if not self._has_aim:
@@ -135,7 +137,7 @@ class Strategy:
             return number - number % FIRST_AIMED_ROUND_RUNS
         return number - number % FIRST_ROUND_RUNS
 
-    def _trial_with_seed(self, number: int, seed: int) -> Trial:
+    def _task_with_seed(self, number: int, seed: int) -> SimulationTask:
         rng = stream(seed, "search")
         sizes = [size for size in SIZES if size.first_run <= number]
         [size] = rng.choices(sizes, [size.weight for size in sizes])
@@ -145,7 +147,9 @@ class Strategy:
         if number % FOCUS_EVERY == FOCUS_EVERY - 1:
             choices["focus"] = self._choose_focus(rng, self._round(number))
         choices = {name: value for name, value in choices.items() if name in self._varied}
-        return Trial(with_choices(self._experiment, seed, choices), number, coverage=self._coverage, choices=choices)
+        return SimulationTask(
+            with_choices(self._experiment, seed, choices), number, coverage=self._coverage, choices=choices
+        )
 
     def _round(self, number: int) -> int:
         return (number // FIRST_ROUND_RUNS).bit_length() if "focus" in self._varied else 0
@@ -155,5 +159,5 @@ class Strategy:
         weights = [1 / (1 + exposure[name]) ** 2 for name in FOCUSES]
         return sorted(set(rng.choices(list(FOCUSES), weights, k=FOCUSES_PER_RUN)))
 
-    def _record(self, outcome: TrialOutcome) -> None:
+    def _record(self, outcome: FinishedRun) -> None:
         self._exposure[self._round(outcome.number)].update({*outcome.windows, *outcome.choices.get("focus", ())})

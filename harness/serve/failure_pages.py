@@ -15,16 +15,16 @@ from starlette.responses import HTMLResponse, Response
 
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.search.bug_entries import BugEntry, bug_entries
-from raftstorm.harness.search.bugs import rank
 from raftstorm.harness.search.search_store import list_searches, open_search
 from raftstorm.harness.serve.night_grid import grids, summary_of
 from raftstorm.harness.serve.rendering import render
 from raftstorm.harness.serve.run_list import rows
 from raftstorm.harness.serve.run_store import NotFound, RunStore, read_file
-from raftstorm.results.analysis.failure_signature import Failure
+from raftstorm.results.analysis.failure_signature import BugKey, Failure
 from raftstorm.results.analysis.likeness import (
     is_same,
 )
+from raftstorm.results.bugs.bug_list import rank
 from raftstorm.results.index import Filters
 from raftstorm.results.index.bugs import BugHistory, bug_histories, find_bug
 from raftstorm.results.nightly import text_summary
@@ -60,7 +60,7 @@ class SearchedBug:
         return next((entry for entry in entries if entry.schedule is not None), entries[0])
 
     def has(self, failure: Failure) -> bool:
-        return failure.group_key == msgspec.structs.replace(self.entry.group.primary, system=self.system).group_key
+        return failure.key == msgspec.structs.replace(self.entry.group.primary, system=self.system).key
 
 
 def failure_list(request: Request) -> Response:
@@ -113,13 +113,13 @@ def _said_in(statements: Sequence[tuple[Failure, NightlyResult]], bug: BugHistor
 
 def _searched_bugs(store: RunStore, report: Callable[[str], object]) -> list[SearchedBug]:
     """Returns the bugs of the latest searches. Those with the same system and key share a row."""
-    bugs: dict[tuple[str, ...], SearchedBug] = {}
+    bugs: dict[BugKey, SearchedBug] = {}
     for folder in list_searches(store.searches)[:MAX_RESULTS]:
         with contained(f"the search {folder.name}", report), suppress(BadInput):
             search = open_search(folder)
             system = str(search.settings.options.get("system") or "raft")
             for entry in bug_entries(search, [*search.journal.read()]):
-                row = bugs.setdefault((system, *entry.group.key), SearchedBug(system, []))
+                row = bugs.setdefault(entry.group.key._replace(system=system), SearchedBug(system, []))
                 row.searches.append((folder.name, entry))
     return sorted(
         bugs.values(), key=lambda bug: (bool(bug.entry.limit), rank(bug.entry.group.primary, bug.entry.schedule))

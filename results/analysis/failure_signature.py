@@ -1,10 +1,8 @@
 """The records of a failure. likeness.py says whether two of them show the same bug.
 
-An `ObservedFailure` is one symptom in one run. It has a signature, `Failure`, which holds no seed, key or time, and so
-can be compared across runs. One bug usually trips several checkers, and a `FailureGroup` lists their records.
-
-Runs, searches, nights, replays and the shrinker all work with that record. same_failure.py reads it from a verdict.
-Reproducers and their journals store only its `sighting`.
+An `ObservedFailure` is one symptom in one run, with its evidence. Its signature, `Failure`, holds no seed, key or time,
+and so can be compared across runs. One bug usually trips several checkers, and a `FailureGroup` lists their records.
+Lists of bugs tell groups apart by their `BugKey`. same_failure.py reads all these from a verdict.
 """
 
 from __future__ import annotations
@@ -65,9 +63,16 @@ _KIND_TITLES: Final = {
 LOST: Final = "lost"
 STALE: Final = "stale"
 OUTAGE: Final = "outage"
+_LOST_THINGS: Final = {
+    "lost": "",
+    "lost-element": "element",
+    "lost-write": "write",
+    "lost-message": "message",
+    "lost-cold-data": "cold data",
+}
 KINDS_BY_HARM: Final[dict[str, Collection[str]]] = {
     DELETED_VALUE: (DELETED_VALUE,),
-    LOST: ("lost", "lost-element", "lost-write", "lost-message", "lost-cold-data"),
+    LOST: tuple(_LOST_THINGS),
     "refused": (*FAILED_WRITES, "failed-send-read"),
     "duplicated": ("duplicated", "duplicate-elements", "duplicate-message", "took-effect-twice", "seen-twice"),
     STALE: ("stale", "stale-read", "stale-cas"),
@@ -75,6 +80,18 @@ KINDS_BY_HARM: Final[dict[str, Collection[str]]] = {
 """The harms that several workloads can show, the clearest first. Any other kind of anomaly matches only itself."""
 _VAGUE_KINDS: Final = ("counter-too-high", "counter-too-low", "members-differ", "not-linearizable")
 """These do not say which request went wrong, so almost any bug can cause them."""
+
+
+class BugKey(NamedTuple):
+    """What tells bugs apart in a list. It has no evidence, and nothing that varies between the runs of one bug."""
+
+    symptom: tuple[str, ...]
+    trigger: str = ""
+    """The class of fault that it needs. Only a search of real nodes separates bugs by that."""
+    forms: tuple[str, ...] = ()
+    system: str = ""
+    pattern: str = ""
+    """An expected failure never has the key of an unexpected one."""
 
 
 class Failure(msgspec.Struct, frozen=True, order=True):
@@ -140,12 +157,12 @@ class Failure(msgspec.Struct, frozen=True, order=True):
 
     @property
     def name(self) -> tuple[str, ...]:
-        return (self.system, self.rule) if self.rule else (self.system, self.workload, self.shown_kind)
+        """The symptom without the site of a crash, which may be unknown."""
+        return (self.system, self.rule) if self.rule else (self.system, *self.symptom)
 
     @property
-    def group_key(self) -> tuple[str, ...]:
-        """The part that tells bugs apart. An expected failure never has the key of an unexpected one."""
-        return (*self.name, *filter(None, (self.site, self.trigger, *self.forms, self.pattern)))
+    def key(self) -> BugKey:
+        return BugKey(self.symptom, self.trigger, self.forms, self.system, self.pattern)
 
     def __str__(self) -> str:
         what = f"{invariant_title(self.rule)} ({self.kind})" if self.rule else self.kind
@@ -228,7 +245,7 @@ class ObservedFailure(msgspec.Struct, frozen=True, omit_defaults=True):
     """For a bug that a search has reduced, the forms that its schedule still uses. It may not need them."""
 
     @property
-    def sighting(self) -> ObservedFailure:
+    def observation(self) -> ObservedFailure:
         """The part that `compare` looks at, which is equal for the like anomalies of any run."""
         return ObservedFailure(
             self.failure,
@@ -275,13 +292,18 @@ class ObservedFailure(msgspec.Struct, frozen=True, omit_defaults=True):
     @property
     def title(self) -> str:
         """The name of the failure in every summary, report, list and JUnit file."""
-        kind = DELETED_VALUE if self.deleted else self.failure.kind
-        title = failure_title(
-            replace(self.failure, kind=kind, lost=self.failure.lost and not self.deleted), suspected=self.suspected
-        )
+        return failure_title(self.failure, suspected=self.suspected, name=self._name_from_evidence())
+
+    def _name_from_evidence(self) -> str:
+        """What a checker calls lost may have been read again, or never acknowledged."""
+        kind = self.failure.shown_kind
+        if self.deleted:
+            return kind_title(DELETED_VALUE)
+        if kind not in _LOST_THINGS:
+            return ""
         if self.unacknowledged:
-            return re.sub(r"^lost \w+", "dirty read", title)
-        return title.replace("lost", "temporarily missing", 1) if self.returned else title
+            return "dirty read"
+        return f"temporarily missing {_LOST_THINGS[kind]}".rstrip() if self.returned else ""
 
 
 @dataclass(frozen=True)
@@ -295,9 +317,9 @@ class FailureGroup:
         return self.evidence[0].failure
 
     @property
-    def key(self) -> tuple[str, ...]:
-        """Identifies a bug. Two bugs with the same signature differ if their schedules use different client forms."""
-        return *self.primary.group_key, *self.kept_forms
+    def key(self) -> BugKey:
+        """Two bugs with the same signature differ if their schedules use different client forms."""
+        return self.primary.key._replace(forms=self.kept_forms or self.primary.forms)
 
     @property
     def kept_forms(self) -> tuple[str, ...]:
@@ -336,8 +358,10 @@ class FailureGroup:
         return FailureGroup((replace(first, suspected=suspected and bool(self.primary.trigger)), *others))
 
 
-def failure_title(signature: Failure, *, suspected: bool = False) -> str:
-    """Returns a short name such as `stale read`, `"Vote persistence" violated` or `crash: bad checksum`."""
+def failure_title(signature: Failure, *, suspected: bool = False, name: str = "") -> str:
+    """Returns a short name such as `stale read`, `"Vote persistence" violated` or `crash: bad checksum`.
+
+    `name` takes the place of the kind of anomaly."""
     trigger = (
         f" ({plain(describe_guess(signature.trigger) if suspected else signature.trigger, 80)})"
         if signature.trigger
@@ -351,6 +375,8 @@ def failure_title(signature: Failure, *, suspected: bool = False) -> str:
         return f"crash{trigger}: {error}"
     if signature.rule:
         return f'"{plain(invariant_title(signature.rule), 200)}" violated{trigger}'
+    if name:
+        return name + trigger
     name = "failure logged" if signature.is_only_logged else kind_title(signature.shown_kind)
     # A user's check gives its own name, which says what should hold, to its anomalies.
     return (f'check "{name}" failed' if signature.kind == signature.checker else name) + trigger

@@ -42,8 +42,7 @@ class Rate(msgspec.Struct, frozen=True, omit_defaults=True):
         return self.failed >= ENOUGH_FAILURES or self.failed == self.runs > 1
 
     def passes_needed(self, best_of: int = 1) -> int:
-        """Half of the risk is set aside, because a measurement that ends at a failure overestimates the rate."""
-        return clean_runs_needed(self.failed, self.runs, RISK / 2 / best_of)
+        return clean_runs_needed(self.failed, self.runs, reproducer_risk(best_of))
 
     @property
     def of_schedule(self) -> str:
@@ -55,6 +54,11 @@ class Rate(msgspec.Struct, frozen=True, omit_defaults=True):
 
     def __str__(self) -> str:
         return f"{self.failed} of {plural(self.runs, 'run')}"
+
+
+def reproducer_risk(best_of: int = 1) -> float:
+    """Half of the risk is set aside, because a measurement that ends at a failure overestimates the rate."""
+    return RISK / 2 / best_of
 
 
 def clean_runs_needed(failing: int, total: int, risk: float = RISK) -> int:

@@ -25,7 +25,7 @@ from raftstorm.results.analysis.cause.direct_violations import (
     crash_error,
 )
 from raftstorm.results.analysis.client_view import SEEN
-from raftstorm.results.analysis.failure_signature import DELETED_VALUE, Failure, FailureGroup, ObservedFailure
+from raftstorm.results.analysis.failure_signature import DELETED_VALUE, BugKey, Failure, FailureGroup, ObservedFailure
 from raftstorm.results.analysis.likeness import (
     has_symptom,
     is_same,
@@ -185,49 +185,48 @@ def _explanation(cause: Cause, position: int) -> str:
 
 def observed_failures(verdict: StoredVerdict) -> dict[int, ObservedFailure]:
     """Maps the position of each anomaly to its record, which names no system."""
-    return {
-        position: replace(observed, failure=replace(observed.failure, system=""))
-        for observed, _, _, position, _ in _anomalies(RunInfo(), verdict)
-    }
+    return {each.position: _without_system(each.observed) for each in _anomalies(RunInfo(), verdict)}
 
 
-def sightings_in(verdict: StoredVerdict) -> dict[ObservedFailure, list[int]]:
+def observations_in(verdict: StoredVerdict) -> dict[ObservedFailure, list[int]]:
     """Returns what a run shows, each with the positions of its anomalies."""
     records = observed_failures(verdict)
-    sightings: dict[ObservedFailure, list[int]] = {}
+    observations: dict[ObservedFailure, list[int]] = {}
     for position, observed in records.items():
-        sightings.setdefault(observed.sighting, []).append(position)
-    for sighting, positions in list(sightings.items()):
+        observations.setdefault(observed.observation, []).append(position)
+    for observation, positions in list(observations.items()):
         if all(records[position].deleted for position in positions):
-            sightings[replace(sighting, failure=replace(sighting.failure, kind=DELETED_VALUE, lost=False))] = positions
-    return sightings
+            observations[replace(observation, failure=replace(observation.failure, kind=DELETED_VALUE, lost=False))] = (
+                positions
+            )
+    return observations
 
 
-def sightings_by_failure(verdict: StoredVerdict) -> list[list[ObservedFailure]]:
-    """Returns the sightings of each failure in a run's summary, the clearest first."""
-    sightings, symptoms = sightings_in(verdict), signatures(RunInfo(), verdict)
+def observations_by_failure(verdict: StoredVerdict) -> list[list[ObservedFailure]]:
+    """Returns the observations of each failure in a run's summary, the clearest first."""
+    observations, symptoms = observations_in(verdict), signatures(RunInfo(), verdict)
 
-    def obscurity(sighting: ObservedFailure) -> tuple[object, ...]:
-        related = (listing(verdict.anomalies[each].details.get(CANDIDATES)) for each in sightings[sighting])
-        rarities = [RARITY[each] for each in sighting.classes]
-        is_indirect = not sighting.failure.rule, sighting.failure.checker != RAFT_POLLS
-        return is_indirect, sighting.obscurity, len(rarities), min(map(len, related)), rarities
+    def obscurity(observation: ObservedFailure) -> tuple[object, ...]:
+        related = (listing(verdict.anomalies[each].details.get(CANDIDATES)) for each in observations[observation])
+        rarities = [RARITY[each] for each in observation.classes]
+        is_indirect = not observation.failure.rule, observation.failure.checker != RAFT_POLLS
+        return is_indirect, observation.obscurity, len(rarities), min(map(len, related)), rarities
 
     def of_group(group: FailureGroup) -> list[ObservedFailure]:
         """Other forms than those that the summary shows may have another bug, so they come last."""
         shown = next((forms_of(each) for each in verdict.anomalies if plain(each.text, 1200) == group.text), ())
-        own = (each for each in sightings if symptoms[sightings[each][0]] in group.symptoms)
+        own = (each for each in observations if symptoms[observations[each][0]] in group.symptoms)
         return sorted(own, key=lambda each: (each.forms != shown, obscurity(each)))
 
     return [*map(of_group, failure_groups(RunInfo(), verdict))]
 
 
-def consequences(sighting: ObservedFailure, verdict: StoredVerdict) -> tuple[ObservedFailure, ...]:
+def consequences(observation: ObservedFailure, verdict: StoredVerdict) -> tuple[ObservedFailure, ...]:
     """Returns the anomalies that have a violated invariant or a crash as their cause, without that cause."""
     found = []
-    for position, observed in observed_failures(verdict).items() if sighting.failure.rule else ():
+    for position, observed in observed_failures(verdict).items() if observation.failure.rule else ():
         alone = failure("", anomaly := verdict.anomalies[position])
-        if observed.failure.rule == sighting.failure.rule != alone.rule and alone.kind != NODE_FAILED:
+        if observed.failure.rule == observation.failure.rule != alone.rule and alone.kind != NODE_FAILED:
             alone = replace(alone, lost=NEVER_RETURNED in anomaly.details)
             found.append(ObservedFailure(alone, returned="returned_ns" in anomaly.details, classes=observed.classes))
     return tuple(dict.fromkeys(found))
@@ -343,14 +342,25 @@ def merge_groups(groups: Iterable[FailureGroup]) -> list[FailureGroup]:
     """Merges the groups with the same key, in order of first appearance.
 
     A group without a violated invariant is dropped if another makes it redundant."""
-    by_key: dict[tuple[str, ...], list[FailureGroup]] = {}
+    by_key: dict[BugKey, list[FailureGroup]] = {}
     for group in groups:
         by_key.setdefault(group.key, []).append(group)
     merged = [*map(combine_groups, by_key.values())]
-    for group in [group for group in reversed(merged) if not group.primary.rule]:
-        if any(_makes_redundant(other, group) for other in merged if other is not group):
-            merged.remove(group)
-    return merged
+    redundant = redundant_groups(merged)
+    return [group for position, group in enumerate(merged) if position not in redundant]
+
+
+def redundant_groups(groups: Sequence[FailureGroup]) -> dict[int, int]:
+    """Maps the position of each group that another makes redundant to the position of one that remains."""
+    replaced_by: dict[int, int] = {}
+    for position in reversed(range(len(groups))):
+        if groups[position].primary.rule:
+            continue
+        others = (other for other in range(len(groups)) if other != position and other not in replaced_by)
+        kept = next((other for other in others if _makes_redundant(groups[other], groups[position])), None)
+        if kept is not None:
+            replaced_by = {each: kept if by == position else by for each, by in replaced_by.items()} | {position: kept}
+    return replaced_by
 
 
 def _makes_redundant(kept: FailureGroup, dropped: FailureGroup) -> bool:
@@ -395,6 +405,49 @@ def flatten_groups(groups: Iterable[FailureGroup]) -> tuple[ObservedFailure, ...
             kept = observed if position == 0 else replace(observed, cause="", established="", events=())
             symptoms.append(replace(kept, group=number))
     return tuple(symptoms)
+
+
+def failures_in(verdict: StoredVerdict, system: str = "") -> tuple[ObservedFailure, ...]:
+    """Returns the failures of a run as journals store them. Each of its `observations_in` has a record."""
+    if not verdict.anomalies:
+        return ()
+    anomalies: dict[Failure, list[ObservedFailure]] = {}
+    for observed in observed_failures(verdict).values():
+        anomalies.setdefault(observed.failure, []).append(observed)
+    symptoms = {group: [*map(_without_system, group.evidence)] for group in failure_groups(RunInfo(), verdict)}
+    listed = {each.failure for evidence in symptoms.values() for each in evidence}
+    for signature, (example, *_) in anomalies.items():
+        if signature not in listed:  # its group was redundant, but it may still be a failure that another run has shown
+            candidates = [group for group in symptoms if group.primary.pattern == signature.pattern]
+            named = replace(signature, system=candidates[0].primary.system)
+            symptoms[max(candidates, key=lambda group: has_symptom(group, named))].append(example)
+    groups = []
+    for evidence in symptoms.values():
+        records = [record for symptom in evidence for record in _variations(symptom, anomalies[symptom.failure])]
+        groups.append(
+            FailureGroup(tuple(replace(each, failure=replace(each.failure, system=system)) for each in records))
+        )
+    return flatten_groups(groups)
+
+
+def _without_system(observed: ObservedFailure) -> ObservedFailure:
+    return replace(observed, failure=replace(observed.failure, system=""))
+
+
+def _variations(symptom: ObservedFailure, anomalies: Sequence[ObservedFailure]) -> list[ObservedFailure]:
+    """Returns the record of a symptom, and one for each of its `anomalies` that differs in more than its text."""
+    alike: dict[tuple[object, ...], list[ObservedFailure]] = {}
+    for each in (symptom, *anomalies):
+        alike.setdefault((each.after, each.observation), []).append(each)
+    # A limit counts only if it explains all anomalies that came after the same faults.
+    unexplained = {each.after for each in anomalies if not each.limit}
+    records, deleted = [], []
+    for example, *others in alike.values():
+        record = replace(example, limit=None) if example.after in unexplained else example
+        records.append(record)
+        if all(each.deleted for each in (example, *others)):  # checkers have several names for that
+            deleted.append(replace(record, failure=replace(record.failure, kind=DELETED_VALUE, lost=False)))
+    return records + deleted
 
 
 def restore_groups(symptoms: Iterable[ObservedFailure]) -> list[FailureGroup]:

@@ -1,6 +1,6 @@
 """Compares a nightly result with earlier ones. A difference that chance could explain is not reported as a change.
 
-A failure is a `FailureGroup`: the symptoms of one bug, each a `Failure`, of which the `primary` one gives it its name.
+A failure is a `Bug`. Its `group` has its symptoms, each a `Failure`, of which the `primary` one gives it its name.
 Its *period* is the runs since it began or last came back. `compare_results` takes these steps:
 
 1. Merge tonight's failures that bisection has traced to the same commit.
@@ -13,7 +13,7 @@ Its *period* is the runs since it began or last came back. `compare_results` tak
    still runs, but none of tonight's runs could have shown the failure, it is an `UncheckedFailure`.
 
 Across nights, a failure that may be the same counts as a recurrence, because nights differ in what they know of a
-cause. Within a night, it must be the same. An example needs an equal `key`, so that it fits the title.
+cause. Within a night, it must have one of the bug's keys. An example needs an equal `key`, so that it fits the title.
 A *short schedule* is the schedule to which a failure on real nodes was reduced, and which later nights replay.
 """
 
@@ -36,9 +36,11 @@ from raftstorm.results.analysis.likeness import (
     may_be_same,
 )
 from raftstorm.results.analysis.rates import Rate
-from raftstorm.results.analysis.same_failure import combine_groups, is_simulated_stall, merge_groups, restore_groups
+from raftstorm.results.analysis.same_failure import is_simulated_stall, restore_groups
 from raftstorm.results.analysis.triggers import NO_FAULT
-from raftstorm.results.nightly.fix_detection import (
+from raftstorm.results.bugs.bug_list import Bug, bugs_in, combine_bugs
+from raftstorm.results.bugs.finished_run import Outcome
+from raftstorm.results.nightly.failure_period import (
     FailurePeriod,
     distinct_runs,
     known_versions,
@@ -46,7 +48,7 @@ from raftstorm.results.nightly.fix_detection import (
     runs_of_new_versions,
     with_same_scenarios,
 )
-from raftstorm.results.nightly.journal_entry import Bisection, JournalEntry, Outcome, Revision
+from raftstorm.results.nightly.journal_entry import Bisection, CellRun, Revision
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.regressions import Regression, confirmed_regressions
 from raftstorm.results.nightly.reproductions import expected_groups
@@ -209,20 +211,20 @@ def nightly_verdict(result: NightlyResult, expected: Sequence[str]) -> Verdict:
     return Verdict.UNKNOWN if result.coverage_gaps() else Verdict.VALID
 
 
-def groups_in(runs: Iterable[JournalEntry]) -> list[FailureGroup]:
+def groups_in(runs: Iterable[CellRun]) -> list[FailureGroup]:
     """Returns the distinct failures of these runs."""
-    return merge_groups(group for run in runs for group in run.groups)
+    return [bug.group for bug in bugs_in(runs)]
 
 
-def groups_of_nights(runs: Iterable[JournalEntry]) -> list[FailureGroup]:
+def bugs_of_nights(runs: Iterable[CellRun]) -> list[Bug]:
     """Returns the distinct failures of several nights, which may have reduced one bug differently or not at all."""
-    groups = groups_in(runs)
-    distinct: list[FailureGroup] = []
-    for group in sorted(groups, key=lambda group: not group.kept_forms):
-        alike = (other for other in distinct if other.primary.group_key == group.primary.group_key)
-        if not any(may_be_same(other, group) for other in alike):
-            distinct.append(group)
-    return [group for group in groups if group in distinct]
+    bugs = bugs_in(runs)
+    distinct: list[Bug] = []
+    for bug in sorted(bugs, key=lambda bug: not bug.group.kept_forms):
+        alike = (other for other in distinct if other.group.primary.key == bug.group.primary.key)
+        if not any(may_be_same(other.group, bug.group) for other in alike):
+            distinct.append(bug)
+    return [bug for bug in bugs if bug in distinct]
 
 
 def compare_results(current: NightlyResult, earlier: Sequence[NightlyResult], expected: Sequence[str]) -> Comparison:
@@ -231,17 +233,19 @@ def compare_results(current: NightlyResult, earlier: Sequence[NightlyResult], ex
     all_results = [*earlier, current]
     past_runs = distinct_runs(run for result in earlier for run in result.conclusive)
     comparable_nights = _comparable_nights(current, earlier)
-    groups = groups_in(current.conclusive)
+    bugs = bugs_in(current.conclusive)
+    groups = [bug.group for bug in bugs]
     expected_tonight = expected_groups(groups, expected)
     failures, absent, errors = [], list[AbsentFailure](), list[str]()
     untested: list[UntestedFailure] = []
     unchecked: list[UncheckedFailure] = []
     unexplained = 0
-    for group in merge_by_first_bad_commit(groups, all_results, expected_tonight):
+    for bug in merge_by_first_bad_commit(bugs, all_results, expected_tonight):
+        group = bug.group
         is_expected = any(group.primary == expected_group.primary for expected_group in expected_tonight)
         with contained(f"the failure {group.primary.id}", errors.append):
-            origin = _find_origin(group, current, past_runs, comparable_nights)
-            failures.append(_describe(group, current, origin, latest_bisection(group, all_results), is_expected))
+            origin = _find_origin(bug, current, past_runs, comparable_nights)
+            failures.append(_describe(bug, current, origin, latest_bisection(group, all_results), is_expected))
             continue
         unexplained += not is_expected
     with contained("the failures that have not recurred", errors.append):
@@ -272,7 +276,7 @@ def _with_other_options(current: NightlyResult, earlier: Sequence[NightlyResult]
     tonight = {run.cell: run.options for run in current.runs if run.options is not None}
     known = dict(tonight)
 
-    def marked(run: JournalEntry) -> JournalEntry:
+    def marked(run: CellRun) -> CellRun:
         then = known[run.cell] = known.get(run.cell, {}) if run.options is None else run.options
         now = tonight.setdefault(run.cell, then)  # for a cell that has not run tonight, its latest options
         other = tuple(_differences(then, now))
@@ -290,7 +294,7 @@ def _differences(then: Mapping[str, str | None], now: Mapping[str, str | None]) 
             yield name, then.get(name) or ""
 
 
-def _comparable_nights(current: NightlyResult, earlier: Sequence[NightlyResult]) -> list[list[JournalEntry]]:
+def _comparable_nights(current: NightlyResult, earlier: Sequence[NightlyResult]) -> list[list[CellRun]]:
     """Returns the runs of each earlier result whose cells ran again, with the same system."""
     cells = {(run.cell, run.tested.system) for run in current.conclusive}
     return [[run for run in result.conclusive if (run.cell, run.tested.system) in cells] for result in earlier]
@@ -300,16 +304,17 @@ def _comparable_nights(current: NightlyResult, earlier: Sequence[NightlyResult])
 
 
 def merge_by_first_bad_commit(
-    groups: Sequence[FailureGroup], results: Sequence[NightlyResult], expected: Container[FailureGroup]
-) -> list[FailureGroup]:
+    bugs: Sequence[Bug], results: Sequence[NightlyResult], expected: Container[FailureGroup]
+) -> list[Bug]:
     """Merges the failures that have the same first bad commit, but never an expected with an unexpected one."""
-    by_cause: dict[Hashable, list[FailureGroup]] = {}
-    for group in groups:
+    by_cause: dict[Hashable, list[Bug]] = {}
+    for bug in bugs:
+        group = bug.group
         bisection = latest_bisection(group, results)
-        cause: Hashable = group  # without a first bad commit, the failure stays alone
+        cause: Hashable = bug  # without a first bad commit, the failure stays alone
         if bisection is not None and bisection.found_first_bad_commit:
             cause = (bisection.bad, group.primary.system, group.primary.pattern, group.kept_forms, group in expected)
-        by_cause.setdefault(cause, []).append(group)
+        by_cause.setdefault(cause, []).append(bug)
     steps = [step for result in results for step in result.bisections]
     return [_merge_under_best_name(same_cause, steps) for same_cause in by_cause.values()]
 
@@ -331,17 +336,17 @@ def _is_about(step: Bisection, group: FailureGroup) -> bool:
     return has_its_name and forms_overlap(step.kept_forms, group.kept_forms)
 
 
-def _merge_under_best_name(groups: Sequence[FailureGroup], steps: Sequence[Bisection]) -> FailureGroup:
+def _merge_under_best_name(bugs: Sequence[Bug], steps: Sequence[Bisection]) -> Bug:
     """Names the result after a violated invariant if possible, and after a stall only as a last resort."""
-    if len(groups) == 1:
-        return groups[0]
+    if len(bugs) == 1:
+        return bugs[0]
 
-    def best_first(group: FailureGroup) -> tuple[bool, bool, int]:
-        violates_invariant = bool(group.primary.rule)
-        first_step = next(index for index, step in enumerate(steps) if _is_about(step, group))
-        return not violates_invariant, is_simulated_stall(group.primary), first_step  # the last keeps the name stable
+    def best_first(bug: Bug) -> tuple[bool, bool, int]:
+        primary = bug.group.primary
+        first_step = next(index for index, step in enumerate(steps) if _is_about(step, bug.group))
+        return not primary.rule, is_simulated_stall(primary), first_step  # the last keeps the name stable
 
-    return combine_groups(sorted(groups, key=best_first))
+    return combine_bugs(sorted(bugs, key=best_first))
 
 
 # Step 2: find where a failure began.
@@ -349,25 +354,26 @@ def _merge_under_best_name(groups: Sequence[FailureGroup], steps: Sequence[Bisec
 
 class _Origin(NamedTuple):
     status: Status
-    first_run: JournalEntry
+    first_run: CellRun
     """The run in which the failure first occurred, or came back."""
     previous_revision: Revision | None
 
 
 def _find_origin(
-    group: FailureGroup,
+    bug: Bug,
     current: NightlyResult,
-    past_runs: Sequence[JournalEntry],
-    comparable_nights: Sequence[Sequence[JournalEntry]],
+    past_runs: Sequence[CellRun],
+    comparable_nights: Sequence[Sequence[CellRun]],
 ) -> _Origin:
     """Returns KNOWN or BACK for a failure that has occurred before, and otherwise FOUND, NEW or RARE.
 
     `past_runs` has all earlier cells. Only those that still run, in `comparable_nights`, can show a fix."""
-    failing_tonight = _failing_runs(group, current.conclusive)
+    group = bug.group
+    failing_tonight = [*filter(bug.is_in, current.conclusive)]
     past_evidence = [run for run in past_runs if run.could_show(group)]
     failing_before = [run for run in past_evidence if run.shows(group)]
 
-    def origin(status: Status, runs: Sequence[JournalEntry]) -> _Origin:
+    def origin(status: Status, runs: Sequence[CellRun]) -> _Origin:
         return _Origin(status, runs[0], _previous_revision(runs[0], past_evidence))
 
     if failing_before and not _no_longer_needs_fault(group, past_evidence, failing_tonight):
@@ -389,19 +395,14 @@ def _find_origin(
     return origin(Status.NEW if all(run.tested.other_options for run in baseline) else Status.RARE, failing_tonight)
 
 
-def _failing_runs(group: FailureGroup, runs: Sequence[JournalEntry]) -> list[JournalEntry]:
-    """Selects among one night's runs. Unlike `run.shows`, this keeps apart the bugs that a search has separated."""
-    return [run for run in runs if any(is_same(group, run_group) for run_group in run.groups)]
-
-
-def _no_longer_needs_fault(group: FailureGroup, past: Sequence[JournalEntry], tonight: Sequence[JournalEntry]) -> bool:
+def _no_longer_needs_fault(group: FailureGroup, past: Sequence[CellRun], tonight: Sequence[CellRun]) -> bool:
     """Returns True if a failure that always came after a fault now occurs without one. That makes it another bug."""
     past_circumstances = _circumstances(group, past)
     always_needed_fault = bool(past_circumstances) and NO_FAULT not in past_circumstances
     return always_needed_fault and NO_FAULT in _circumstances(group, tonight)
 
 
-def _circumstances(group: FailureGroup, failing: Sequence[JournalEntry]) -> dict[str, str | None]:
+def _circumstances(group: FailureGroup, failing: Sequence[CellRun]) -> dict[str, str | None]:
     """Maps each circumstance under which these runs showed a failure to the first such run that was stored."""
     runs: dict[str, str | None] = {}
     for run in failing:
@@ -411,7 +412,7 @@ def _circumstances(group: FailureGroup, failing: Sequence[JournalEntry]) -> dict
     return runs
 
 
-def _previous_revision(first: JournalEntry, past_runs: Sequence[JournalEntry]) -> Revision | None:
+def _previous_revision(first: CellRun, past_runs: Sequence[CellRun]) -> Revision | None:
     """Returns the revision that the same cell tested before the run `first`, if it was a different one."""
     before = past_runs[: past_runs.index(first)] if first in past_runs else past_runs
     previous = next((run.tested for run in reversed(before) if run.cell == first.cell), None)
@@ -424,13 +425,14 @@ def _previous_revision(first: JournalEntry, past_runs: Sequence[JournalEntry]) -
 
 
 def _describe(
-    group: FailureGroup, current: NightlyResult, origin: _Origin, bisection: Bisection | None, is_expected: bool
+    bug: Bug, current: NightlyResult, origin: _Origin, bisection: Bisection | None, is_expected: bool
 ) -> CurrentFailure:
-    failing = _failing_runs(group, current.conclusive)
+    group = bug.group
+    failing = [*filter(bug.is_in, current.conclusive)]
     examples = _examples(group, failing)
     example, example_group = examples[0]
     cells = tuple(dict.fromkeys(run.cell for run in failing))
-    frequency = frequency_in(current, group, cells)
+    frequency = frequency_in(current, bug, cells)
     circumstances = _circumstances(group, failing)
     shrink_error = next((run.shrink_error for run in failing if run.shrink_error), None)
     is_guess = example.schedule.unconfirmed if example.schedule else group.evidence[0].suspected
@@ -461,7 +463,7 @@ def _describe(
     return _with_search_results(failure, example, failing)
 
 
-def _examples(group: FailureGroup, failing: Sequence[JournalEntry]) -> list[tuple[JournalEntry, FailureGroup]]:
+def _examples(group: FailureGroup, failing: Sequence[CellRun]) -> list[tuple[CellRun, FailureGroup]]:
     """Returns the runs that show this failure under the same name, each with its own group for it.
 
     Stored runs come first, and among those the shrunk ones."""
@@ -469,20 +471,19 @@ def _examples(group: FailureGroup, failing: Sequence[JournalEntry]) -> list[tupl
     return [(run, own) for run in runs for own in run.groups if own.key == group.key]
 
 
-def frequency_in(night: NightlyResult, group: FailureGroup, cells: Container[str]) -> Rate:
+def frequency_in(night: NightlyResult, bug: Bug, cells: Container[str]) -> Rate:
     """Returns how many runs of these cells showed a failure, and out of how many.
 
     A search counts its own runs, of which the night keeps only a few. A short schedule fails more often than regular
     runs, so its replays count only if no regular run failed."""
     runs = [run for run in night.conclusive if run.cell in cells]
-    failing = _failing_runs(group, runs)
-    kept_for_it = [run for run, _ in _examples(group, failing)] or failing
+    failing = [*filter(bug.is_in, runs)]
+    kept_for_it = [run for run, _ in _examples(bug.group, failing)] or failing
     if by_cell := {run.cell: run.found for run in kept_for_it if run.found}:
         return Rate(sum(found.seen for found in by_cell.values()), sum(found.of for found in by_cell.values()))
-    regular_runs = [run for run in runs if run.schedule is None]
-    only_replays_failed = failing and not _failing_runs(group, regular_runs)
-    counted_runs = runs if only_replays_failed else regular_runs
-    failing = _failing_runs(group, counted_runs)
+    only_replays_failed = failing and all(run.schedule for run in failing)
+    counted_runs = runs if only_replays_failed else [run for run in runs if run.schedule is None]
+    failing = failing if only_replays_failed else [run for run in failing if run.schedule is None]
     return Rate(len(failing), len(with_same_scenarios(counted_runs, failing)))
 
 
@@ -493,9 +494,7 @@ def _patterns(failure: Failure, circumstances: Collection[str]) -> list[str]:
     return [narrowest_pattern(failure, circumstance) for circumstance in circumstances]
 
 
-def _with_search_results(
-    failure: CurrentFailure, example: JournalEntry, failing: Sequence[JournalEntry]
-) -> CurrentFailure:
+def _with_search_results(failure: CurrentFailure, example: CellRun, failing: Sequence[CellRun]) -> CurrentFailure:
     """Adds what the example's short schedule and a search have established about a failure, if there are any."""
     if schedule := example.schedule:
         failure = msgspec.structs.replace(
@@ -582,13 +581,15 @@ def _untested_failures(
 def _open_periods(
     current: NightlyResult,
     earlier: Sequence[NightlyResult],
-    nights: Sequence[Sequence[JournalEntry]],
+    nights: Sequence[Sequence[CellRun]],
     expected: Sequence[str],
 ) -> Iterator[FailurePeriod]:
     """Yields the failures in `nights` that have neither recurred in `current` nor been proved fixed before it."""
-    earlier_groups = groups_of_nights(run for night in nights for run in night)
+    earlier_bugs = bugs_of_nights(run for night in nights for run in night)
+    expected_earlier = expected_groups([bug.group for bug in earlier_bugs], expected)
     current_groups = groups_in(current.conclusive)
-    for group in merge_by_first_bad_commit(earlier_groups, earlier, expected_groups(earlier_groups, expected)):
+    for bug in merge_by_first_bad_commit(earlier_bugs, earlier, expected_earlier):
+        group = bug.group
         if any(may_be_same(group, current_group) for current_group in current_groups):
             continue
         period = latest_period(group, nights)
@@ -597,13 +598,13 @@ def _open_periods(
 
 
 def _absent_failure(period: FailurePeriod, expected: Sequence[str]) -> AbsentFailure:
-    evidence = period.evidence
+    answer = period.answer
     return AbsentFailure(
         failure=period.group.primary,
         expected=bool(expected_groups([period.group], expected)),
         last_seen=period.failing[-1].ended,
-        seen=evidence.before.failed,
-        of=evidence.before.runs,
-        clean=evidence.clean,
-        more=period.runs_missing,
+        seen=answer.before.failed,
+        of=answer.before.runs,
+        clean=answer.after.runs,
+        more=answer.runs_needed,
     )

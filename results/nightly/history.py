@@ -6,13 +6,8 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from raftstorm.results.nightly.journal_entry import (
-    CONCLUSIVE_SHARE,
-    JournalEntry,
-    Outcome,
-    count_covered,
-    is_conclusive,
-)
+from raftstorm.results.bugs.finished_run import Outcome, is_conclusive
+from raftstorm.results.nightly.journal_entry import CONCLUSIVE_SHARE, CellRun, count_covered
 from raftstorm.results.nightly.reader import NightlyResult
 
 
@@ -54,5 +49,5 @@ def cell_histories(results: Sequence[NightlyResult]) -> list[CellHistory]:
     return [CellHistory(cell, [column.get(cell) for column in columns]) for cell in cells]
 
 
-def _cell_result(runs: Sequence[JournalEntry]) -> CellResult:
+def _cell_result(runs: Sequence[CellRun]) -> CellResult:
     return CellResult(Counter(run.outcome for run in runs), sum(run.is_expected for run in runs), count_covered(runs))

@@ -14,7 +14,7 @@ from raftstorm.results.nightly.artifacts import main_file
 from raftstorm.results.nightly.bug_report import stored_bug_report
 from raftstorm.results.nightly.comparison import Comparison
 from raftstorm.results.nightly.history import cell_histories
-from raftstorm.results.nightly.journal_entry import JournalEntry, format_counts
+from raftstorm.results.nightly.journal_entry import CellRun, format_counts
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.storage.untrusted_values import plain
 from raftstorm.results.views.copy_box import SCRIPT_POLICY, copy_box
@@ -93,7 +93,7 @@ def _trends(results: Sequence[NightlyResult], columns: Sequence[Trend]) -> dict[
 
 
 def _trend(
-    results: Sequence[NightlyResult], runs_per_night: Sequence[Sequence[JournalEntry]], metric: str, scale: float
+    results: Sequence[NightlyResult], runs_per_night: Sequence[Sequence[CellRun]], metric: str, scale: float
 ) -> list[TrendPoint]:
     """Plots the median of a metric for one matrix cell across nightly runs.
 

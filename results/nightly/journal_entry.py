@@ -7,41 +7,26 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from enum import StrEnum
-from typing import Any, Final
+from typing import Final
 
 import msgspec
-from msgspec.structs import replace
 
 from raftstorm.checkers.formatting.plural import plural
-from raftstorm.checkers.raft.scenario_log import Play
 from raftstorm.results.analysis.cause.direct_violations import SIMULATION
 from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, ObservedFailure
-from raftstorm.results.analysis.fix_evidence import Fix, Needs, Witness
 from raftstorm.results.analysis.likeness import (
     may_be_same,
 )
-from raftstorm.results.analysis.rates import Rate
 from raftstorm.results.analysis.same_failure import restore_groups
-from raftstorm.results.analysis.triggers import harshest_class
+from raftstorm.results.bugs.baseline import Baseline
+from raftstorm.results.bugs.finished_run import FinishedRun, Outcome, is_conclusive
+from raftstorm.results.bugs.short_schedule import ShortSchedule
 from raftstorm.results.views.survey_table import SurveyTable
 
 BUILD: Final = "build"
 """The checker name under which a system that cannot be built or started is reported."""
-UNCLASSIFIED: Final = "not-linearizable"
-"""A checker gives this kind to the violations that fit none of its others."""
 CONCLUSIVE_SHARE: Final = 0.8
 """A cell has been checked if at least this share of its runs has reached a verdict."""
-
-
-class Outcome(StrEnum):
-    VALID = "valid"
-    INVALID = "invalid"
-    UNKNOWN = "unknown"
-    HARNESS = "harness failure"
-    """raftstorm or its environment failed."""
-    STARVED = "starved machine"
-    """The machine was too overloaded for the run to be conclusive."""
 
 
 class Revision(msgspec.Struct, frozen=True, kw_only=True):
@@ -81,88 +66,6 @@ class Revision(msgspec.Struct, frozen=True, kw_only=True):
     """In a comparison, the options of an earlier night's cell that differ from tonight's, with their values then."""
 
 
-class ShortSchedule(msgspec.Struct, frozen=True, kw_only=True):
-    """A failure on real nodes after shrinking. It showed the failure in `failed` of `runs` fresh runs."""
-
-    failure: Failure
-    text: str
-    """The schedule file, or nothing if the failure needs no fault."""
-    options: dict[str, Any]
-    """The options that differ from those of the cell."""
-    size: str
-    failed: int
-    runs: int
-    recipe: str = ""
-    """Its faults, in words. Only a schedule that a search has reduced has this and the following fields."""
-    episodes: tuple[str, ...] = ()
-    circumstances: tuple[str, ...] = ()
-    """What the failure came after, such as "kill" and "failover" (results/analysis/triggers.py)."""
-    symptoms: tuple[tuple[Failure, float], ...] = ()
-    """Every symptom that it has caused, each with the share of its runs that showed it."""
-    labels: dict[str, int] = {}
-    """If the failure hides others in its run, the labels by which a search can avoid it."""
-    needs_strict_power: bool = False
-    needs_silent_drop: bool = False
-    unconfirmed: bool = False
-    """True if no experiment has shown that it needs its faults."""
-    specific: Failure | None = None
-    """The symptom for which it was reduced, if that is more specific than the `failure` that its runs report."""
-    sighting: ObservedFailure
-    """What a run must show to count as the same failure."""
-    needs: Needs | None = None
-    """What a replay must do to count towards a fix."""
-    scenarios: tuple[str, ...] = ()
-    """The Raft scenarios that it plays instead of a `text`."""
-    journal: str = ""
-    """The name of its reproducer's journal of attempts, which all commands share."""
-
-    @property
-    def rate(self) -> Rate:
-        return Rate(self.failed, self.runs)
-
-    @property
-    def trigger(self) -> str:
-        """The class of fault that the failure needs, such as "power failure"."""
-        return harshest_class(self.circumstances) if self.circumstances else self.failure.trigger
-
-    @property
-    def group(self) -> FailureGroup:
-        target_symptom = replace(self.specific or self.failure, trigger=self.trigger)
-        kept_forms = self.forms if self.recipe else ()  # only a search separates bugs by them
-        return FailureGroup((ObservedFailure(target_symptom, text="", kept_forms=kept_forms),))
-
-    @property
-    def forms(self) -> tuple[str, ...]:
-        """The forms that the failure needs, or else those that it has used."""
-        return self.sighting.failure.forms or self.sighting.forms
-
-    @property
-    def produced(self) -> set[tuple[str, ...]]:
-        """The symptom for which it was reduced, and those that at least half of its runs have shown.
-
-        Two different anomalies in one workload suggest that the faults set off two bugs. Then only the symptom for
-        which it was reduced counts."""
-        usual = [each for each, share in self.symptoms if share >= 1 / 2]
-        anomalies = {(each.workload, each.symptom) for each in usual if each.workload and each.kind != UNCLASSIFIED}
-        workloads = {workload for workload, _ in anomalies}
-        if len(anomalies) > len(workloads):
-            return {self.group.primary.symptom}
-        return {self.group.primary.symptom, *(each.symptom for each in usual)}
-
-    def of_system(self, system: str) -> ShortSchedule:
-        """Returns a copy whose signatures name this system. A night needs the name, and a search leaves it empty."""
-        specific = None if self.specific is None else replace(self.specific, system=system)
-        return replace(self, failure=replace(self.failure, system=system), specific=specific)
-
-    def share_of(self, failure: Failure) -> float:
-        return max((share for own, share in self.symptoms if own.symptom == failure.symptom), default=0.0)
-
-    def __str__(self) -> str:
-        if not self.runs:
-            return f"{self.size}; its rate was not measured"
-        return f"{self.size}; fails in {self.rate}"
-
-
 class SearchFinding(msgspec.Struct, frozen=True):
     """What a search knows about the bug for which it kept a run. `CurrentFailure` has fields of the same names."""
 
@@ -174,88 +77,71 @@ class SearchFinding(msgspec.Struct, frozen=True):
     also_covers: tuple[str, ...] = ()
 
 
-class JournalEntry(msgspec.Struct, frozen=True, kw_only=True):
-    """One finished run, identified by its test matrix cell and its number within that cell."""
+class CellRun(FinishedRun, frozen=True, kw_only=True, omit_defaults=False):
+    """A finished run with its place in a night, where its test matrix cell and its number identify it."""
 
     cell: str
-    number: int
-    seed: int
-    # The manual gives the keys "place", "came" and "story".
+    # The manual gives the keys "place", "story" and "faults".
     backend: str = msgspec.field(name="place")
     """The backend."""
     simulated: bool = False
     """True if that backend is the simulator."""
-    outcome: Outcome = msgspec.field(name="came")
-    """One of "valid", "invalid", "unknown", "harness failure" and "starved machine"."""
     tested: Revision
-    failures: tuple[ObservedFailure, ...] = ()
-    expected: tuple[ObservedFailure, ...] = ()
-    """The symptoms of the failure that the cell itself expects. Like `tolerated`, they are not among `failures`."""
-    tolerated: tuple[ObservedFailure, ...] = ()
+    options: Mapping[str, str | None] | None = None
+    """The options that its cell sets. Null stands for what was not recorded."""
+    forms: tuple[str, ...] = ()
+    """The client's forms that its cell allowed."""
+    canary: bool = False
+    is_repetition: bool = False
+    """True if it played only the scenarios that the other runs of its cell had not reached."""
+    is_aimed: bool = False
+    """True if its seed was chosen to reach a change to the node."""
+    tries: int = 1
     reason: str | None = None
     """Why the run was inconclusive, retried or not stored."""
-    canary: bool = False
-    tries: int = 1
+    ended: str = ""
+    """The end time, as ISO 8601 in UTC."""
     run: str | None = None
     """The run directory, relative to the nightly directory, if it was stored."""
     command: str = ""
+
+    expected: tuple[ObservedFailure, ...] = ()
+    """The symptoms of the failure that the cell itself expects. Like `tolerated`, they are not among `failures`."""
+    tolerated: tuple[ObservedFailure, ...] = ()
+    circumstances: tuple[tuple[Failure, str], ...] = ()
+    """What the failures on real nodes came after (results/analysis/triggers.py). One may have several."""
+    needs: tuple[Baseline, ...] = ()
+    """What a regular run must do to show each of this run's symptoms again."""
+    fault_kinds: tuple[str, ...] = msgspec.field(default=(), name="faults")
+    """The kinds of fault that took effect."""
+    missing_faults: tuple[str, ...] = ()
+    """The requested kinds that did not, if the run is inconclusive for no other reason."""
+    figures: dict[str, float] = msgspec.field(default_factory=dict)
+    """Performance metrics by name (see results/analysis/metrics.py)."""
+    assertions: dict[str, bool] = msgspec.field(default_factory=dict)
+    """Whether each of the servers' assertions that should hold at least once did so."""
+
     shrunk_size: str | None = msgspec.field(default=None, name="story")
     """The size after shrinking, such as "1 fault, 4 operations, 3 nodes, 1.2 s"."""
     shrink_error: str | None = None
     """Why an attempt to shrink the run gave no result."""
-    search_page: str | None = None
-    """The page of the search that this run was, relative to the nightly directory."""
-    seconds: float = 0.0
-    ended: str = ""
-    """The end time, as ISO 8601 in UTC."""
-    figures: dict[str, float] = {}
-    """Performance metrics by name (see results/analysis/metrics.py)."""
-    assertions: dict[str, bool] = {}
-    """Whether each of the servers' assertions that should hold at least once did so."""
     schedule: ShortSchedule | None = None
     """Set if this run replayed a short schedule instead of the cell's own faults."""
     recurred: bool | None = None
     """Whether it then showed the same failure, if that was recorded."""
     may_hide_it: bool = False
     """True if it instead had a failure that may be the same bug, or did not do what the failure needs."""
-    fix: Fix | None = None
-    """Set if it did not, and another command has confirmed that the failure is gone from this build."""
-    fingerprint: dict[str, str] = {}
-    """On real nodes, the digests by which other commands know its build."""
-    circumstances: tuple[tuple[Failure, str], ...] = ()
-    """What the failures on real nodes came after (results/analysis/triggers.py). One may have several."""
+
     searched: dict[Outcome, int] | None = None
-    """The outcomes of a search's runs. Its first entry has them all, and its further entries have none."""
+    """The outcomes of a search's runs. Its first entry has them all, and its further entries have none. Each has the
+    faults, promises and scenarios of the whole search."""
+    search_page: str | None = None
+    """The page of the search that this run was, relative to the nightly directory."""
     found: SearchFinding | None = None
     survey: SurveyTable | None = None
-    promises: dict[str, bool] = {}
-    """Whether the run, or any run of its search, checked each promise."""
-    forms: tuple[str, ...] = ()
-    """The client's forms that its cell allowed."""
-    faults: tuple[str, ...] = ()
-    """The kinds of fault that took effect."""
-    missing_faults: tuple[str, ...] = ()
-    """The requested kinds that did not, if the run is inconclusive for no other reason."""
-    witness: Witness | None = None
-    """What a run on real nodes, or all runs of its search, have done."""
-    needs: tuple[Needs, ...] = ()
-    """What a regular run must do to show each of this run's symptoms again."""
-    scenarios: tuple[Play, ...] = ()
-    """The Raft scenarios of the run, or of all runs of its search."""
-    is_repetition: bool = False
-    """True if it played only the scenarios that the other runs of its cell had not reached."""
-    is_aimed: bool = False
-    """True if its seed was chosen to reach a change to the node."""
-    options: Mapping[str, str | None] | None = None
-    """The options that its cell sets. Null stands for what was not recorded."""
 
-    @property
-    def groups(self) -> list[FailureGroup]:
-        return restore_groups(self.failures)
-
-    @property
-    def has_verdict(self) -> bool:
-        return self.outcome in (Outcome.VALID, Outcome.INVALID)
+    def __post_init__(self) -> None:
+        msgspec.structs.force_setattr(self, "fault_kinds", tuple(self.faults))
 
     @property
     def was_cut_short(self) -> bool:
@@ -283,11 +169,11 @@ class JournalEntry(msgspec.Struct, frozen=True, kw_only=True):
         stored_patterns = {stored.primary.pattern for stored in self.groups if may_be_same(group, stored)}
         return group.primary.pattern in stored_patterns or "" in stored_patterns
 
-    def needs_of(self, group: FailureGroup) -> list[Needs]:
+    def needs_of(self, group: FailureGroup) -> list[Baseline]:
         """A search's failure has a class of trigger, and its run may have the same symptom with other classes."""
         symptoms = {each.symptom for each in group.symptoms}
-        alike = [each for each in self.needs if each.sighting.failure.symptom in symptoms]
-        return [each for each in alike if group.primary.trigger in each.sighting.classes] or alike
+        alike = [each for each in self.needs if each.observation.failure.symptom in symptoms]
+        return [each for each in alike if group.primary.trigger in each.observation.classes] or alike
 
     def replays(self, group: FailureGroup) -> bool:
         """Returns True if this run replayed the short schedule of the given failure."""
@@ -352,12 +238,7 @@ class Bisection(msgspec.Struct, frozen=True, kw_only=True):
         return self.confirmed and self.candidates == 1
 
 
-def is_conclusive(conclusive_runs: int, total_runs: int, min_share: float = 0.5) -> bool:
-    """Returns True if enough runs of a batch, and at least one, reached a verdict for the batch to pass."""
-    return conclusive_runs > 0 and conclusive_runs >= min_share * total_runs
-
-
-def is_checked(runs: Iterable[JournalEntry]) -> bool:
+def is_checked(runs: Iterable[CellRun]) -> bool:
     """Returns True if enough of a cell's runs were conclusive.
 
     Replays of a short schedule are left out, because that schedule may no longer fit the cell. So is a repetition."""
@@ -366,9 +247,7 @@ def is_checked(runs: Iterable[JournalEntry]) -> bool:
     return is_conclusive(conclusive, len(own), CONCLUSIVE_SHARE)
 
 
-def fair_sample(
-    failing: Sequence[JournalEntry], runs: Sequence[JournalEntry]
-) -> tuple[Sequence[JournalEntry], Sequence[JournalEntry]]:
+def fair_sample(failing: Sequence[CellRun], runs: Sequence[CellRun]) -> tuple[Sequence[CellRun], Sequence[CellRun]]:
     """Returns those of the failing runs, and of all, that show how often a random seed fails.
 
     Aimed runs fail more often. If only they have failed, one failure in all runs is a cautious estimate."""
@@ -377,25 +256,25 @@ def fair_sample(
     return failing[:1], runs
 
 
-def count_covered(runs: Sequence[JournalEntry]) -> int:
+def count_covered(runs: Sequence[CellRun]) -> int:
     """Counts the runs of a cell that lacked only kinds of fault which its other runs have tested."""
     tested = {kind for run in runs if run.has_verdict or run.missing_faults for kind in run.faults}
     return sum(bool(run.missing_faults) and tested.issuperset(run.missing_faults) for run in runs)
 
 
-def count_outcomes(entries: Iterable[JournalEntry]) -> Counter[Outcome]:
+def count_outcomes(entries: Iterable[CellRun]) -> Counter[Outcome]:
     counts: Counter[Outcome] = Counter()
     for entry in entries:
         counts.update([entry.outcome] if entry.searched is None else entry.searched)
     return counts
 
 
-def format_counts(entries: Iterable[JournalEntry]) -> str:
+def format_counts(entries: Iterable[CellRun]) -> str:
     """Returns text such as "12 runs: 10 valid, 2 invalid". Canary runs are not counted."""
     counts = count_outcomes(entry for entry in entries if not entry.canary)
     details = ", ".join(f"{counts[outcome]} {outcome}" for outcome in Outcome if counts[outcome])
     return plural(counts.total(), "run") + (f": {details}" if details else "")
 
 
-def run_id(entry: JournalEntry) -> tuple[str, int]:
+def run_id(entry: CellRun) -> tuple[str, int]:
     return entry.cell, entry.number

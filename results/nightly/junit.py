@@ -20,9 +20,10 @@ from raftstorm.results.analysis.likeness import (
     is_same,
     may_be_same,
 )
+from raftstorm.results.bugs.finished_run import is_conclusive
 from raftstorm.results.nightly import text_summary
-from raftstorm.results.nightly.comparison import Comparison, CurrentFailure, groups_in, groups_of_nights
-from raftstorm.results.nightly.journal_entry import JournalEntry, format_counts, is_checked, is_conclusive
+from raftstorm.results.nightly.comparison import Comparison, CurrentFailure, bugs_of_nights, groups_in
+from raftstorm.results.nightly.journal_entry import CellRun, format_counts, is_checked
 from raftstorm.results.nightly.reader import NO_WORKLOAD, NightlyResult
 from raftstorm.results.nightly.reproductions import Reproduction
 from raftstorm.results.storage.untrusted_values import plain
@@ -53,7 +54,7 @@ def render_junit(result: NightlyResult, earlier: Sequence[NightlyResult], compar
     for cell, runs in (result.by_cell() or {"nightly": []}).items():
         current = [failure for failure in comparison.failures if cell in failure.cells]
         _add_runs_case(suite, cell, runs, [each.group.title for each in current if not each.expected])
-        past_failures = groups_of_nights(run for run in past if run.cell == cell)
+        past_failures = [bug.group for bug in bugs_of_nights(run for run in past if run.cell == cell)]
         _add_failure_cases(suite, cell, runs, current, past_failures, comparison)
         _add_scenario_cases(suite, cell, runs, current)
     for reproduction in result.reproductions():
@@ -76,7 +77,7 @@ def _add_error(case: Element, line: str) -> None:
     SubElement(case, "error", type="raftstorm", message=clean(line))
 
 
-def _add_runs_case(suite: Element, cell: str, runs: Sequence[JournalEntry], unexpected: Sequence[str]) -> None:
+def _add_runs_case(suite: Element, cell: str, runs: Sequence[CellRun], unexpected: Sequence[str]) -> None:
     case = _add_case(suite, cell, "runs", sum(run.seconds for run in runs))
     reasons = [f"seed {run.seed}: {run.outcome}: {run.reason}" for run in runs if run.reason]
     if is_checked(runs) or any(run.expected for run in runs):
@@ -92,9 +93,7 @@ def _add_runs_case(suite: Element, cell: str, runs: Sequence[JournalEntry], unex
         SubElement(case, "error", type="unknown", message=message).text = clean("\n".join(reasons))
 
 
-def _add_scenario_cases(
-    suite: Element, cell: str, runs: Sequence[JournalEntry], current: Sequence[CurrentFailure]
-) -> None:
+def _add_scenario_cases(suite: Element, cell: str, runs: Sequence[CellRun], current: Sequence[CurrentFailure]) -> None:
     failed = [run for run in runs if any(run.shows(each.group) for each in current if not each.expected)]
     violated = {play.name: play for run in failed for play in run.scenarios if play.outcome is Ending.VIOLATED}
     for play in best_known([*violated.values(), *(play for run in runs for play in run.scenarios)]):
@@ -122,16 +121,16 @@ def _add_reproduction_case(suite: Element, reproduction: Reproduction) -> None:
 def _add_failure_cases(
     suite: Element,
     cell: str,
-    runs: Sequence[JournalEntry],
+    runs: Sequence[CellRun],
     current: Sequence[CurrentFailure],
     past: Sequence[FailureGroup],
     comparison: Comparison,
 ) -> None:
     # The clearest symptom of a bug varies between runs, so a test keeps the name of its first occurrence in the cell.
-    names = {group.primary.group_key: _test_name(group) for group in [*groups_in(runs), *past]}
+    names = {group.primary.key: _test_name(group) for group in [*groups_in(runs), *past]}
     oldest_first = [*past, *groups_in(runs)]
     for failure in current:
-        name = names.get(failure.failure.group_key) or _test_name(failure.group)
+        name = names.get(failure.failure.key) or _test_name(failure.group)
         case = _add_case(suite, cell, name + _distinction(failure.group, oldest_first))
         with text_summary.explaining(failure, partial(_add_error, case)):
             _describe_failure(case, failure, runs)
@@ -142,7 +141,7 @@ def _add_failure_cases(
                 SubElement(case, "skipped", message=reason)
 
 
-def _why_not_passed(group: FailureGroup, runs: Sequence[JournalEntry], comparison: Comparison) -> str:
+def _why_not_passed(group: FailureGroup, runs: Sequence[CellRun], comparison: Comparison) -> str:
     """Returns why the runs of a cell, which lack an earlier failure, are no evidence against it."""
     if any(is_same(group.primary, each.failure) for each in comparison.untested):
         return "no longer tested: the options of its cell have changed"
@@ -162,14 +161,14 @@ def _test_name(group: FailureGroup) -> str:
 
 def _distinction(group: FailureGroup, oldest_first: Sequence[FailureGroup]) -> str:
     """Returns a bug's client forms if an older bug has its signature. CI systems merge tests that have one name."""
-    namesakes = [other for other in oldest_first if other.primary.group_key == group.primary.group_key]
+    namesakes = [other for other in oldest_first if other.primary.key == group.primary.key]
     first_occurrence = next((other for other in namesakes if may_be_same(other, group)), None)
     if first_occurrence is None or first_occurrence is namesakes[0]:
         return ""
     return f" (with {', '.join(first_occurrence.kept_forms)})"
 
 
-def _describe_failure(case: Element, failure: CurrentFailure, runs: Sequence[JournalEntry]) -> None:
+def _describe_failure(case: Element, failure: CurrentFailure, runs: Sequence[CellRun]) -> None:
     scope = f" across {len(failure.cells)} cells" if len(failure.cells) > 1 else ""
     frequency = f"in {text_summary.frequency(failure)} conclusive runs{scope}"
     if failure.expected:

@@ -14,7 +14,7 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.formatting.plural import plural
-from raftstorm.results.analysis.failure_signature import FailureGroup, ObservedFailure
+from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, ObservedFailure
 from raftstorm.results.analysis.likeness import (
     is_same,
 )
@@ -199,12 +199,19 @@ def render_issues(result: NightlyResult, earlier: Sequence[NightlyResult], compa
     for state, group, blocks in _issue_updates(result, comparison):
         # The name comes from the first occurrence, because the clearest symptom may vary from night to night.
         first = next((earlier_group for earlier_group in earlier_groups if is_same(earlier_group, group)), group)
-        name = f"raftstorm-{sha256(repr(first.primary.group_key).encode()).hexdigest()[:10]}"
+        name = _issue_name(first.primary)
         title = " ".join(text_summary.title(group.primary, comparison).split())
         is_open = f"{ISSUES}/open/{name}.md" in files  # two bugs with one signature share an issue until both are gone
         folder = "open" if is_open else state
         files.setdefault(f"{ISSUES}/{folder}/{name}.md", [f"# {title} [{name}]"]).extend(blocks)
     return {path: encode(blocks) for path, blocks in files.items()}
+
+
+def _issue_name(failure: Failure) -> str:
+    """A tracker finds an issue by this name, so what it is computed from must never change."""
+    name = (failure.rule,) if failure.rule else (failure.workload, failure.shown_kind)
+    details = filter(None, (failure.site, failure.trigger, *failure.forms, failure.pattern))
+    return f"raftstorm-{sha256(repr((failure.system, *name, *details)).encode()).hexdigest()[:10]}"
 
 
 def _issue_updates(result: NightlyResult, comparison: Comparison) -> Iterator[tuple[str, FailureGroup, list[str]]]:

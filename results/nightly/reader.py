@@ -17,7 +17,8 @@ from raftstorm.checkers.raft.catalog import INVARIANTS
 from raftstorm.checkers.raft.scenario_log import Ending, Play, best_known, describe_suspicion, suspected_in, tally
 from raftstorm.checkers.servers.assertions import describe_uncovered
 from raftstorm.results.analysis.change_coverage import ChangeCoverage
-from raftstorm.results.nightly.journal_entry import Bisection, JournalEntry, Outcome, is_checked, run_id
+from raftstorm.results.bugs.finished_run import Outcome
+from raftstorm.results.nightly.journal_entry import Bisection, CellRun, is_checked, run_id
 from raftstorm.results.nightly.reproductions import Reproduction, find_reproduction
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.journal_lines import LineFormat
@@ -33,7 +34,7 @@ SHRUNK: Final = "small.jsonl"
 """Entries for shrunk runs, which supersede their entries in the main journal."""
 BISECTIONS: Final = "bisect.jsonl"
 CHANGE: Final = "change.json"
-ENTRY_LINES: Final = LineFormat[JournalEntry](JournalEntry, nights.ENTRY_STEPS)
+ENTRY_LINES: Final = LineFormat[CellRun](CellRun, nights.ENTRY_STEPS)
 BISECTION_LINES: Final = LineFormat[Bisection](Bisection, nights.BISECTION_STEPS)
 ENOUGH_RUNS: Final = 4
 """A cell may plan more runs than a budget allows. It needs more than half of them, or else this many."""
@@ -42,10 +43,10 @@ ENOUGH_RUNS: Final = 4
 @dataclass(frozen=True)
 class NightlyResult:
     folder: Path
-    runs: tuple[JournalEntry, ...]
+    runs: tuple[CellRun, ...]
     """The latest entry for each run other than the canary's, in order of completion."""
-    canary: tuple[JournalEntry, ...] = ()
-    pairs: tuple[JournalEntry, ...] = ()
+    canary: tuple[CellRun, ...] = ()
+    pairs: tuple[CellRun, ...] = ()
     bisections: tuple[Bisection, ...] = ()
     planned_cells: tuple[str, ...] = ()
     """The cells that should have run. The journal alone does not reveal a cell that never started."""
@@ -70,7 +71,7 @@ class NightlyResult:
         return replace(self, passed_before=passed)
 
     @property
-    def conclusive(self) -> list[JournalEntry]:
+    def conclusive(self) -> list[CellRun]:
         return [run for run in self.runs if run.has_verdict]
 
     @property
@@ -84,8 +85,8 @@ class NightlyResult:
             return None
         return any(run.outcome is Outcome.INVALID for run in self.canary)
 
-    def by_cell(self) -> dict[str, list[JournalEntry]]:
-        cells: dict[str, list[JournalEntry]] = {cell: [] for cell in self.planned_cells}
+    def by_cell(self) -> dict[str, list[CellRun]]:
+        cells: dict[str, list[CellRun]] = {cell: [] for cell in self.planned_cells}
         for run in self.runs:
             cells.setdefault(run.cell, []).append(run)
         return cells
@@ -189,7 +190,7 @@ class NightlyResult:
         return gaps if cells else [*gaps, "no runs were executed"]
 
 
-def not_reached(runs: Iterable[JournalEntry], *, is_unsupported: bool) -> list[Play]:
+def not_reached(runs: Iterable[CellRun], *, is_unsupported: bool) -> list[Play]:
     """Returns the scenarios that none of these runs reached, because they lacked something or else by chance."""
     plays = sorted((play for run in runs for play in run.scenarios), key=lambda play: not play.is_unsupported)
     missed = (play for play in best_known(plays) if play.outcome is Ending.NOT_REACHED)

@@ -17,7 +17,7 @@ import msgspec
 from raftstorm.results.analysis.cause.direct_violations import CRASH
 from raftstorm.results.analysis.metrics import COSTS, THROUGHPUT
 from raftstorm.results.analysis.same_failure import is_simulated_stall
-from raftstorm.results.nightly.journal_entry import JournalEntry, Revision
+from raftstorm.results.nightly.journal_entry import CellRun, Revision
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.versions import version_key, version_keys
 
@@ -68,11 +68,11 @@ def suspected_regressions(current: NightlyResult, earlier: Sequence[NightlyResul
     return {cell: figures for cell, figures in suspects.items() if figures}
 
 
-def _by_cell(results: Iterable[NightlyResult]) -> dict[str, list[JournalEntry]]:
+def _by_cell(results: Iterable[NightlyResult]) -> dict[str, list[CellRun]]:
     """Groups the conclusive runs that have metrics by test matrix cell.
 
     A cluster that crashed or stalled is slow for that reason, which is already reported as a failure."""
-    runs: dict[str, list[JournalEntry]] = {}
+    runs: dict[str, list[CellRun]] = {}
     for result in results:
         for run in result.conclusive:
             symptoms = (observed.failure for observed in run.failures)
@@ -100,7 +100,7 @@ def confirmed_regressions(current: NightlyResult, earlier: Sequence[NightlyResul
     ]
 
 
-def _pairs(current: NightlyResult, cell: str, figure: str) -> list[tuple[JournalEntry, JournalEntry]]:
+def _pairs(current: NightlyResult, cell: str, figure: str) -> list[tuple[CellRun, CellRun]]:
     """Returns (old, new) runs that have the same seed."""
     new = version_keys(run for run in current.runs if run.cell == cell)
     runs = [run for run in current.pairs if run.cell == cell and figure in run.figures]
@@ -108,7 +108,7 @@ def _pairs(current: NightlyResult, cell: str, figure: str) -> list[tuple[Journal
     return [(by_seed[run.seed], run) for run in runs if version_key(run.tested) in new and run.seed in by_seed]
 
 
-def _regression(cell: str, figure: str, pairs: Sequence[tuple[JournalEntry, JournalEntry]]) -> Regression:
+def _regression(cell: str, figure: str, pairs: Sequence[tuple[CellRun, CellRun]]) -> Regression:
     old, new = zip(*pairs, strict=True)
     return Regression(
         cell=cell,
@@ -121,12 +121,12 @@ def _regression(cell: str, figure: str, pairs: Sequence[tuple[JournalEntry, Jour
     )
 
 
-def _figures(runs: Iterable[JournalEntry]) -> list[str]:
+def _figures(runs: Iterable[CellRun]) -> list[str]:
     """More messages or syncs need not make a system slower, so costs only appear in the trends."""
     return [*dict.fromkeys(name for run in runs for name in run.figures if name not in COSTS)]
 
 
-def _values(runs: Iterable[JournalEntry], name: str) -> list[float]:
+def _values(runs: Iterable[CellRun], name: str) -> list[float]:
     return [run.figures[name] for run in runs if name in run.figures]
 
 

@@ -12,7 +12,7 @@ import msgspec
 from raftstorm.results.analysis.expected_patterns import matching_pattern
 from raftstorm.results.analysis.failure_signature import Failure, FailureGroup
 from raftstorm.results.analysis.same_failure import flatten_groups
-from raftstorm.results.nightly.journal_entry import JournalEntry
+from raftstorm.results.nightly.journal_entry import CellRun
 
 
 class Expectation(msgspec.Struct, frozen=True):
@@ -36,7 +36,7 @@ class Reproduction(msgspec.Struct, frozen=True, kw_only=True):
     command: str = ""
 
 
-def separate_expected(entry: JournalEntry, expectation: Expectation | None) -> JournalEntry:
+def separate_expected(entry: CellRun, expectation: Expectation | None) -> CellRun:
     """Moves the failures that the run's cell expects or tolerates out of `failures`."""
     if expectation is None or not entry.has_verdict:
         return entry
@@ -51,7 +51,7 @@ def separate_expected(entry: JournalEntry, expectation: Expectation | None) -> J
     )
 
 
-def find_reproduction(cell: str, pattern: str, runs: Sequence[JournalEntry]) -> Reproduction:
+def find_reproduction(cell: str, pattern: str, runs: Sequence[CellRun]) -> Reproduction:
     ordered = sorted(runs, key=lambda run: run.number)
     first = next((run for run in ordered if run.expected), None)
     needed = ordered if first is None else ordered[: ordered.index(first) + 1]

@@ -34,7 +34,7 @@ from raftstorm.results.nightly.comparison import (
     UncheckedFailure,
     UntestedFailure,
 )
-from raftstorm.results.nightly.journal_entry import BUILD, Bisection, JournalEntry, format_counts
+from raftstorm.results.nightly.journal_entry import BUILD, Bisection, CellRun, format_counts
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.regressions import Regression
 from raftstorm.results.nightly.reproductions import Reproduction
@@ -126,7 +126,7 @@ def explaining(failure: CurrentFailure, report: Callable[[str], object]) -> Abst
     return contained(f"the failure {failure.failure.id}", report)
 
 
-def tested(runs: Sequence[JournalEntry]) -> str:
+def tested(runs: Sequence[CellRun]) -> str:
     builds = sorted({describe_build(asdict(run.tested)) for run in runs})
     return f"Tested: {plain('; '.join(builds), 1200)}." if builds else ""
 

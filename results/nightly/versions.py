@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
-from raftstorm.results.nightly.journal_entry import JournalEntry, Revision
+from raftstorm.results.nightly.journal_entry import CellRun, Revision
 
 SHORT: Final = 7
 UNAMBIGUOUS: Final = 12
@@ -74,7 +74,7 @@ def _labels(tested: Revision) -> list[str | None]:
     return [tested.commit and tested.commit[:SHORT], tested.version, *digests]
 
 
-def version_keys(runs: Iterable[JournalEntry]) -> set[Version | None]:
+def version_keys(runs: Iterable[CellRun]) -> set[Version | None]:
     return {version_key(run.tested) for run in runs}
 
 

@@ -15,8 +15,8 @@ from msgspec import Struct
 from raftstorm.checkers.cluster.replica_values import ReplicaReads
 from raftstorm.checkers.cluster.silences import RecoveryTerms
 from raftstorm.checkers.cold_data import ColdData
-from raftstorm.checkers.coverage.accident import Accident
 from raftstorm.checkers.coverage.form_coverage import FormCoverage
+from raftstorm.checkers.coverage.helper_failure import HelperFailure
 from raftstorm.checkers.coverage.run_outline import DataLocation, PlannedStep
 from raftstorm.checkers.limits import SettingsReading
 from raftstorm.checkers.overload import SchedulingDelay
@@ -137,7 +137,7 @@ class RunInfo(Struct):
     steps: list[PlannedStep] = []
     scheduling_delay: SchedulingDelay | None = None
     recovery: RecoveryTerms | None = None
-    accident: Accident | None = None
+    accident: HelperFailure | None = None
     interrupted: Interruption | None = None
     evidence: dict[str, int | None] | None = None
     """The size of each file that checkers read, or None for one that could not be collected."""

@@ -58,7 +58,7 @@ LATEST: Final = "latest"
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,79}")
 BUG_REPORT: Final = "bug-report.md"
 SOURCES: Final = "sources.json"
-"""The code and settings of a shrinker's trial, until its bug report is written."""
+"""The code and settings of a shrinker's attempt, until its bug report is written."""
 PRIVATE_PART: Final = "<!-- The rest quotes your files. Look for passwords in it before you send this report. -->"
 STACKS: Final = "stacks.log"
 DATA: Final = "data"

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from raftstorm.harness.search.bug_entries import FILE, bug_entries, list_lines
-from raftstorm.harness.search.bugs import waiting_for_reduction
+from raftstorm.harness.search.real.reduction_queue import waiting_for_reduction
 from raftstorm.harness.search.search_store import open_search
 from raftstorm.results.nightly.outputs import write_outputs
 from tests.golden import assert_golden

@@ -68,7 +68,7 @@ def test_a_newer_format_is_refused(stored: Path, capsys: pytest.CaptureFixture[s
 @releases_with("runs/valid", costly=True)
 def test_a_new_search_records_its_format(stored: Path) -> None:
     assert command("explore", "--runs", "1", "--jobs", "1", "--time-limit", "2", "--name", "new") in (0, 2)
-    assert json.loads(Path("results/explore/new/explore.json").read_text())["format"] == 4
+    assert json.loads(Path("results/explore/new/explore.json").read_text())["format"] == 5
 
 
 @pytest.mark.slow

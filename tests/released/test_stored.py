@@ -90,7 +90,7 @@ def test_searches_and_hunts_resume(stored: Path, capsys: pytest.CaptureFixture[s
     before = [*search.journal.read()]
     exit_code = command("explore", "--resume", "search", "--runs", "1", "--jobs", "1", "--json")
     *earlier, added = search.journal.read()
-    assert (earlier, added.error, added.findings) == (before, None, ())
+    assert (earlier, added.error, added.unexpected) == (before, None, ())
     assert "began in another version" in capsys.readouterr().err
     if search.settings.version == "0.1.0":  # its runs of 3 s are too short for today's faults
         assert exit_code in (0, 2)

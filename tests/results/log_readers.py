@@ -12,8 +12,8 @@ from raftstorm.checkers.servers.server_exits import ServerExit, check_exits
 from raftstorm.checkers.servers.stack_traces import bounded, crash_output, short_error
 from raftstorm.harness.on_nodes.log_watcher import MAX_LINE_CHARS, compile_pattern
 from raftstorm.harness.run.real.log_collection import _line_times
+from raftstorm.harness.search.real.log_events import log_event
 from raftstorm.harness.systems.custom.session import error_text
-from raftstorm.harness.trials.log_events import log_event
 from raftstorm.results.analysis.cause.log_messages import lasting_error, log_message
 from raftstorm.results.analysis.cause.stalled_work import logged_reason
 from raftstorm.results.analysis.cause.verdict_json import find_causes

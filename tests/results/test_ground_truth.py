@@ -18,6 +18,7 @@ from raftstorm.checkers.history import decode
 from raftstorm.checkers.invariants import SetFull
 from raftstorm.checkers.objects import ObjectLinearizability
 from raftstorm.checkers.raft.catalog import INVARIANTS
+from raftstorm.harness.batch.simulation_task import DEFAULTS
 from raftstorm.harness.checking.verdict_json import verdict_object
 from raftstorm.harness.run.in_memory_check import check_simulated, traces_of
 from raftstorm.harness.run.planning import read_plan
@@ -25,7 +26,6 @@ from raftstorm.harness.schedules import from_timetable, write_script
 from raftstorm.harness.simulation import safety
 from raftstorm.harness.simulation.in_flight import MessageLog
 from raftstorm.harness.simulation.simulate import simulate
-from raftstorm.harness.trials.trial import DEFAULTS
 from raftstorm.node_image.raft.types import EntryKind
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.verdict_json import with_causes

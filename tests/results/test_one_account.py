@@ -19,6 +19,7 @@ from raftstorm.results.nightly.journal_entry import Revision
 from raftstorm.results.nightly.outputs import write_outputs
 from raftstorm.results.nightly.reader import ENTRY_LINES, JOURNAL
 from raftstorm.results.storage.store import PARTS, create
+from raftstorm.results.storage.stored_verdict import decode_verdict
 from tests.harness.search.generated_searches import outcome_of, pages_of, store_run, verdict_of
 from tests.harness.search.test_bugs import AFTER, SYMPTOMS
 
@@ -26,17 +27,25 @@ DOWN = SYMPTOMS["dead"]
 UP_AGAIN = DOWN | {"cannot_restart": False}
 STALE, LOST, CRASH = SYMPTOMS["stale"], SYMPTOMS["lost"], SYMPTOMS["crash"]
 STALE_TWICE = [STALE, STALE | {"checker": "register: read-consistency"}]
+UNACKNOWLEDGED = LOST | {"details": {"unacknowledged": True}}
+
 CASES = {
     "a server stays down in some runs": ([[UP_AGAIN], [DOWN], [DOWN], [UP_AGAIN]], {"crash: bad header": 4}),
     "two crashes": ([[CRASH], [DOWN], [], [CRASH]], {"crash: nil map": 2, "crash: bad header": 1}),
     "checkers differ": ([STALE_TWICE, [STALE], STALE_TWICE[1:], []], {"stale read": 3}),
     "two bugs in a run": ([[STALE, CRASH], [STALE], [LOST], []], {"stale read": 2, "crash: nil map": 1, "lost": 1}),
+    "two names of one symptom": ([[SYMPTOMS["high"]], [SYMPTOMS["low"]], []], {"counter too high": 2}),
+    "an exit without an error": (
+        [[CRASH], [DOWN], [CRASH | {"site": "exited with code 1"}]],
+        {"crash: nil map": 1, "crash: bad header": 1, "crash: exited with code 1": 1},
+    ),
+    "a write that was never acknowledged": ([[UNACKNOWLEDGED], []], {"dirty read": 1}),
 }
 
 
 def verdict_with(symptoms):
     def anomaly(symptom):
-        details = {"after": [*AFTER["power"]], "site": symptom.get("site"), "node": "n1"}
+        details = {"after": [*AFTER["power"]], "site": symptom.get("site"), "node": "n1"} | symptom.get("details", {})
         operations = [] if "site" in symptom else [1, 2]
         return {**symptom, "text": f"a {symptom['kind']}", "operations": operations, "details": details}
 
@@ -66,11 +75,13 @@ def case(request, tmp_path, monkeypatch):
 def test_runs_by_hand(case):
     verdicts, bugs = case
     for number, verdict in enumerate(verdicts):
-        store_run(Path(f"results/runs/run-{number}"), verdict, workload=["register", "set"])
+        store_run(Path(f"results/runs/run-{number}"), verdict, workload=["register", "set", "counter"])
     pages = pages_of(Path("results"), ("/", "/failures/"))
     assert sorted(rows_on_failures_page(pages["/failures/"])) == with_counts(bugs, verdicts)
     folded = Counter({"stale read": pages["/"].text.count("and 1 more failure")})  # a row with a cause shows only that
-    assert titles_on_runs_page(pages["/"]) + folded == bugs
+    titles = titles_on_runs_page(pages["/"]) + folded
+    titles["counter too high"] += titles.pop("counter too low", 0)  # a run is described by what it has shown itself
+    assert +titles == bugs
 
 
 def test_a_night(case):
@@ -80,7 +91,7 @@ def test_a_night(case):
         experiment = Experiment(seed=number, results=str(night / "runs"), name=f"c-{number}", cluster="docker")
         run = PlannedRun("c", number, experiment, tested=Revision(system="it", commit="a" * 40, subject="Add <it>"))
         store_run(run.folder, verdict)
-        entries.append(replace(stored_entry(run, verdict), run=run.relative_folder))
+        entries.append(replace(stored_entry(run, decode_verdict(verdict)), run=run.relative_folder))
     (night / JOURNAL).write_bytes(b"".join(map(ENTRY_LINES.encode, entries)))
     terminal = write_outputs(night, [], [])
     pages = pages_of(Path("results"), ("/failures/", "/nights/"))
@@ -114,11 +125,3 @@ def test_a_list(case):
     for number, verdict in enumerate(verdicts):
         store_run(whole.path / PARTS / str(number + 1), verdict)
     assert sorted(each["title"] for each in list_verdict(whole)["failures"]) == sorted(bugs)
-
-
-def test_an_exit_without_an_error_counts_for_no_other_crash(tmp_path):
-    crashes = [CRASH, DOWN, CRASH | {"site": "exited with code 1"}]
-    for number, crash in enumerate(crashes):
-        store_run(tmp_path / f"runs/run-{number}", verdict_with([crash]))
-    rows = rows_on_failures_page(pages_of(tmp_path, ("/failures/",))["/failures/"])
-    assert [counts for _, *counts in rows] == [[1, 3]] * 3

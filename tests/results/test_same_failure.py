@@ -1,33 +1,35 @@
 """The one definition of the same failure."""
 
-from unittest.mock import Mock
-
 import pytest
 from msgspec.structs import replace
 
 from raftstorm.harness.nightly.journal_entries import verdict_entry
+from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.options.experiment import Experiment
-from raftstorm.harness.search.bugs import waiting_for_reduction
-from raftstorm.harness.trials.occurrences import occurrences_in
-from raftstorm.harness.trials.witnesses import needs_of, witness_of
+from raftstorm.harness.run.finished_run import finished_run
+from raftstorm.harness.search.real.reduction_queue import waiting_for_reduction
+from raftstorm.harness.shrink.replay.baselines import baseline_in
 from raftstorm.results.analysis.cause.direct_violations import CRASH, NODE_FAILED
 from raftstorm.results.analysis.failure_signature import FailureGroup, ObservedFailure
-from raftstorm.results.analysis.fix_evidence import Needs
 from raftstorm.results.analysis.likeness import (
     Likeness,
     Repeats,
     compare,
     is_same,
 )
-from raftstorm.results.analysis.same_failure import sightings_by_failure
+from raftstorm.results.analysis.same_failure import observations_by_failure
 from raftstorm.results.analysis.triggers import classes_in
-from raftstorm.results.nightly.journal_entry import Revision, ShortSchedule
+from raftstorm.results.bugs.baseline import Baseline
+from raftstorm.results.bugs.occurrences import occurrences_in
+from raftstorm.results.bugs.short_schedule import ShortSchedule
+from raftstorm.results.storage.run_info import RunInfo
+from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.views.headings import by_heading
 from tests.harness.search.test_bugs import AFTER, SYMPTOMS, finding, outcome, reduced, runs
 
 
-def sighting(text):
+def observation(text):
     name, after, *returned = text.split("/")
     return ObservedFailure(finding(name).failure, classes=classes_in(AFTER.get(after, ())), returned=bool(returned))
 
@@ -63,18 +65,18 @@ def verdict_of(*texts):
     ],
 )
 def test_the_harm_and_the_class_decide(original, later, is_same):
-    assert (compare(sighting(original), sighting(later), Repeats.TEST) is Likeness.SAME) is is_same
+    assert (compare(observation(original), observation(later), Repeats.TEST) is Likeness.SAME) is is_same
 
 
 def test_an_expected_failure_does_not_stand_in_for_another():
-    lost = sighting("lost/cut")
+    lost = observation("lost/cut")
     expected = replace(lost, failure=replace(lost.failure, pattern="lost"))
     assert (is_same(lost, expected, Repeats.TEST), is_same(expected, lost, Repeats.TEST)) == (False, True)
 
 
 def test_an_example_with_one_class_is_clearer():
-    assert sightings_by_failure(decode_verdict(verdict_of("lost/mixed", "lost/power"))) == [
-        [sighting("lost/power"), sighting("lost/mixed")]
+    assert observations_by_failure(decode_verdict(verdict_of("lost/mixed", "lost/power"))) == [
+        [observation("lost/power"), observation("lost/mixed")]
     ]
 
 
@@ -84,22 +86,26 @@ def test_lost_data_is_reduced_first_and_leads_its_heading():
     counter, lost = reduced("high", "cut"), reduced("lost", "cut")
     [heading] = by_heading([counter, lost], lambda each: each.schedule.group)
     assert (heading.example, heading.further) == (lost, [counter])
-    folded = replace(outcome(0, []), findings=(finding("vague", "cut", group=1), finding("lost", "cut", group=1)))
+    folded = replace(outcome(0, []), failures=(finding("vague", "cut", group=1), finding("lost", "cut", group=1)))
     assert [each.failure.kind for each in occurrences_in([folded])] == ["lost"]
 
 
 @pytest.mark.parametrize(
     ("shown", "recurs"), [("lost/power", True), ("gone/power", True), ("lost/cut", False), ("stale/power", False)]
 )
-def test_a_night_replays_a_schedule_for_its_own_failure(shown, recurs):
+def test_a_night_replays_a_schedule_for_its_own_failure(shown, recurs, tmp_path):
     schedule = reduced("lost", "power", stale=1.0).schedule.of_system("raft")
-    schedule = replace(schedule, needs=Needs(schedule.sighting, {}, ("set",)))
-    run = Mock(
-        forms=(), schedule=schedule, tested=Revision(), experiment=Experiment(), expectation=None, retry_reason=""
-    )
-    entry = verdict_entry(run, verdict_of(shown) | {"promises": [{"name": "set", "outcome": "held"}]})
+    schedule = replace(schedule, needs=Baseline(schedule.observation, {}, ("set",)))
+    entry = replay_entry(schedule, verdict_of(shown) | {"promises": [{"name": "set", "outcome": "held"}]}, tmp_path)
     assert (entry.shows(schedule.group), len(entry.groups)) == (recurs, 1)
     assert entry.could_show(schedule.group) == (shown != "stale/power")
+
+
+def replay_entry(schedule, verdict, path):
+    run = PlannedRun("c", 0, Experiment(seed=1, results=str(path / "night/runs")), schedule=schedule)
+    folder = RunFolder(path)
+    folder.save_run({"options": {}})
+    return verdict_entry(run, decode_verdict(verdict), folder)
 
 
 def test_a_heading_begins_with_the_entry_that_has_a_reproducer():
@@ -124,19 +130,16 @@ def test_a_heading_does_not_call_a_logged_failure_a_crash(rule, harm):
         ("progress", "stalled", "replication"),
     ],
 )
-def test_a_replay_counts_towards_a_fix_only_if_it_checked_the_violated_promise(checker, kind, promise):
+def test_a_replay_counts_towards_a_fix_only_if_it_checked_the_violated_promise(checker, kind, promise, tmp_path):
     failed = {"verdict": "invalid", "anomalies": [{"checker": checker, "kind": kind, "text": "x", "promise": promise}]}
-    [[target]] = sightings_by_failure(decode_verdict(failed))
-    schedule = ShortSchedule(failure=target.failure, sighting=target, text="", options={}, size="", failed=5, runs=5)
+    [[target]] = observations_by_failure(decode_verdict(failed))
+    schedule = ShortSchedule(failure=target.failure, observation=target, text="", options={}, size="", failed=5, runs=5)
     schedule = replace(
         schedule.of_system("raft"),
-        needs=needs_of(target, decode_verdict(failed), witness_of(decode_verdict(failed), None)),
-    )
-    run = Mock(
-        forms=(), schedule=schedule, tested=Revision(), experiment=Experiment(), expectation=None, retry_reason=""
+        needs=baseline_in(target, decode_verdict(failed), finished_run(decode_verdict(failed)), RunInfo()),
     )
     names = ("failover", "recovery", "replication")
     for unchecked in names:
         records = [{"name": name, "outcome": "not checked" if name == unchecked else "held"} for name in names]
-        entry = verdict_entry(run, verdict_of() | {"promises": records})
+        entry = replay_entry(schedule, verdict_of() | {"promises": records}, tmp_path)
         assert entry.could_show(schedule.group) == (unchecked != promise)

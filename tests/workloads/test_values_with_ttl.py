@@ -3,8 +3,8 @@
 import pytest
 
 from raftstorm.harness import node_loader
+from raftstorm.harness.batch.simulation_task import DEFAULTS, SimulationTask, run_simulation
 from raftstorm.harness.run.planning import build_experiment
-from raftstorm.harness.trials.trial import DEFAULTS, Trial, run_trial
 from tests.harness.nightly.repository import create_repository, edit
 
 pytestmark = [pytest.mark.processes, pytest.mark.usefixtures("in_tmp_path")]
@@ -43,8 +43,8 @@ def test_mistakes_are_found(file, old, new, kinds):
     experiments = [build_experiment(DEFAULTS, OPTIONS | {"node-source": "node", "seed": seed}) for seed in range(6)]
     with node_loader.use_node_source(experiments[0]):
         for experiment in experiments if kinds else experiments[:1]:
-            outcome = run_trial(Trial(experiment))
+            outcome = run_simulation(SimulationTask(experiment))
             assert not outcome.reasons
-            if found := {finding.failure.kind for finding in outcome.findings}:
+            if found := {finding.failure.kind for finding in outcome.unexpected}:
                 break
     assert found == kinds

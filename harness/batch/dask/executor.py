@@ -22,6 +22,7 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 
 from raftstorm.harness.backends.selection import DEFAULT
+from raftstorm.harness.batch.dask.journal_copy import keeping_journal
 from raftstorm.harness.batch.dask.payload import (
     INPUT_OPTIONS,
     Request,
@@ -142,7 +143,9 @@ class DaskCluster:
         project_files, project = self._project(task.experiment)
         if project:
             inputs["compose"] = project
-        response = self._send(function, Request(task, source_fingerprint(), inputs))
+        request = Request(task, source_fingerprint(), inputs)
+        with keeping_journal(self._client, request.journal_topic, getattr(task, "journal", None)):
+            response = self._send(function, request)
         if response.run_directory is not None:
             with suppress(StoreError):  # the result still counts, and the caller reports the missing directory
                 unpack_run(task.experiment, response.run_directory, project_files)

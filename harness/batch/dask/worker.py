@@ -21,6 +21,7 @@ from distributed import get_worker
 from raftstorm.harness.backends.search_cache import BUILDS_VARIABLE
 from raftstorm.harness.backends.selection import installed_backends
 from raftstorm.harness.batch.cluster_pool import remove_crashed_clusters
+from raftstorm.harness.batch.dask.journal_copy import JournalSender
 from raftstorm.harness.batch.dask.payload import Request, Response, pack_run
 from raftstorm.harness.batch.executors import TICK_S, Executor, ProcessExecutor, R, T, WorkerDied
 from raftstorm.harness.batch.mailbox import ClusterCall, Mailbox, Order
@@ -74,20 +75,25 @@ def execute(function: Callable[[T], R], request: Request[T]) -> Response[R]:
         if isinstance(function, ClusterCall):
             dask_task = worker.state.tasks[worker.get_current_task()]
             call = replace(function, mailbox=Mailbox(Path(folder), "task"))
-            result = _run_cluster_task(workers, call, task, lambda: dask_task.state == "cancelled")
+            sender = JournalSender(worker, request.journal_topic, getattr(task, "journal", None))
+            result = _run_cluster_task(workers, call, task, sender, lambda: dask_task.state == "cancelled")
         else:
             result = workers.submit(function, task).result()
         return Response(result, pack_run(task.experiment))
 
 
-def _run_cluster_task(workers: Executor, call: ClusterCall[T, Any], task: T, is_cancelled: Callable[[], bool]) -> Any:
+def _run_cluster_task(
+    workers: Executor, call: ClusterCall[T, Any], task: T, sender: JournalSender, is_cancelled: Callable[[], bool]
+) -> Any:
     assert call.mailbox is not None
     future = workers.submit(call, task)
     while not wait([future], TICK_S).done:
+        sender.send()
         if is_cancelled():
             call.mailbox.give(Order.ABORT)
             workers.abandon(future)
     if isinstance(future.exception(), WorkerDied):
+        sender.send()
         remove_crashed_clusters(task.experiment)
     return future.result()
 

@@ -48,7 +48,7 @@ from raftstorm.harness.driver.status_monitor import Monitor
 from raftstorm.harness.errors import CannotRun, ControlError, PluginError, StartFailed
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import UNAVAILABLE, System, traits
-from raftstorm.harness.run.real.accidents import AccidentDetector
+from raftstorm.harness.run.real.helper_failures import HelperWatcher
 from raftstorm.harness.shell.disk_faults import failed_call_times
 from raftstorm.harness.shell.server import log_tail, node_pid, read_exits, start_node
 from raftstorm.harness.world import Task, World
@@ -309,14 +309,14 @@ class ExitWatcher:
         nodes: Sequence[Node],
         monitor: Monitor,
         count_failures: CountFailures | None = None,
-        accidents: AccidentDetector | None = None,
+        helpers: HelperWatcher | None = None,
         *,
         faulty_disks: bool = False,
     ) -> None:
         self._world = world
         self._system = system
         self._monitor = monitor
-        self._accidents = accidents
+        self._helpers = helpers
         """Raises if one of the harness's own helper processes has failed."""
         self._servers = [
             _Server(world, system, node, self._mark_if_expected, has_faulty_disk=faulty_disks) for node in nodes
@@ -367,8 +367,8 @@ class ExitWatcher:
         try:
             return await self.guard(work(), abort)
         except CannotRun:
-            if self._accidents is not None:
-                await self._accidents.check()
+            if self._helpers is not None:
+                await self._helpers.check()
             raise
         finally:
             self._starting = False
@@ -395,8 +395,8 @@ class ExitWatcher:
     async def _watch(self, on_crash: Callable[[ServerExit], Awaitable[None]]) -> None:
         self._review_since(-inf)  # the previous watch may have been cancelled halfway
         while True:
-            if self._accidents is not None:
-                await self._accidents.poll()
+            if self._helpers is not None:
+                await self._helpers.poll()
             await self._report_exits(on_crash)
             for server in self._servers:
                 if server.down and server.exits and not self._faults.is_crash(server.exits[-1]):

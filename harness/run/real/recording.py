@@ -181,12 +181,12 @@ class HistoryRecording:
             await servers.watcher.guard(work, partial(servers.on_crash, end_main_phase=end_main_phase))
         with self._run.recording_errors():
             await servers.watcher.inspect_all()
-            await servers.accidents.check()
+            await servers.helpers.check()
             if self._run.plan.faulty_disks and self._is_stuck():
-                await servers.accidents.check_failed_service(servers.read_log, servers.client_errors)
+                await servers.helpers.check_failed_service(servers.read_log, servers.client_errors)
             servers.world.raise_unretrieved()  # the errors of background tasks
-        if servers.accidents.accident is not None:
-            self._run.file.save(accident=msgspec.to_builtins(servers.accidents.accident))
+        if servers.helpers.failure is not None:
+            self._run.file.save(accident=msgspec.to_builtins(servers.helpers.failure))
         if self._run.plan.has_default_disks:
             self._review_default_disks(servers)
 
@@ -194,10 +194,10 @@ class HistoryRecording:
         """Nobody asked for these disks, so a run must not be unknown only because the servers cannot use them."""
         plan = self._run.plan
         experiment = plan.experiment
-        if servers.accidents.refusal and self._run.deployment.may_drop_disks:
-            raise DiskUnusable(servers.accidents.refusal)
+        if servers.helpers.refusal and self._run.deployment.may_drop_disks:
+            raise DiskUnusable(servers.helpers.refusal)
         if not (experiment.interactive or experiment.keep or plan.request.share):  # those cannot begin again
-            self._run.disk_refusal = servers.accidents.refusal
+            self._run.disk_refusal = servers.helpers.refusal
         if POWER.name in experiment.required_faults and _was_disk_unused(servers.nemesis):
             reason = Obstacle.NOTHING_WRITTEN.text
             kinds = resolve(plan.request, replace(plan.facts, disk_problem=reason)).experiment.nemesis

@@ -32,8 +32,8 @@ from raftstorm.harness.options.stated_promises import withdrawals
 from raftstorm.harness.plugins.backend import Cluster
 from raftstorm.harness.plugins.fault import any_declares
 from raftstorm.harness.plugins.node import Node
-from raftstorm.harness.run.real.accidents import AccidentDetector
 from raftstorm.harness.run.real.exit_watcher import ExitWatcher
+from raftstorm.harness.run.real.helper_failures import HelperWatcher
 from raftstorm.harness.run.real.run_state import RunState
 from raftstorm.harness.run.real.settings_reader import SettingsReader
 from raftstorm.harness.shell.server import LOG, start_node
@@ -61,7 +61,7 @@ class Servers:
         self._has_written = False
         self._has_crashed_early = False
         """True after a crash before the first write."""
-        self.accidents = AccidentDetector(self.cluster, self.world.now, faulty_disks=self._run.plan.faulty_disks)
+        self.helpers = HelperWatcher(self.cluster, self.world.now, faulty_disks=self._run.plan.faulty_disks)
         """Its checks raise if one of the harness's own helpers has failed, so that no server gets the blame."""
         self.watcher = ExitWatcher(
             self.world,
@@ -69,7 +69,7 @@ class Servers:
             self.cluster.nodes,
             self.monitor,
             self._count_failures,
-            self.accidents,
+            self.helpers,
             faulty_disks=self._run.plan.faulty_disks,
         )
         self.watcher.read_log = self.read_log
@@ -127,9 +127,9 @@ class Servers:
 
     async def on_crash(self, crash: ServerExit, end_main_phase: Callable[[], None]) -> None:
         """Reports a crash, and restarts the server once, so that the final reads can show what it has lost."""
-        await self.accidents.check()
+        await self.helpers.check()
         if self._run.plan.faulty_disks:
-            await self.accidents.check_unsupported_calls(crash, await self.read_log(crash.node) or "")
+            await self.helpers.check_unsupported_calls(crash, await self.read_log(crash.node) or "")
         text = await self.watcher.describe(crash)
         may_be_disk = self._run.deployment.may_drop_disks and not self._has_written
         if may_be_disk and self._has_crashed_early:  # a disk that lacks something makes a server crash every time

@@ -15,9 +15,10 @@ from typing import Final, NamedTuple
 
 from raftstorm.checkers.cluster.roles import Has, Role
 from raftstorm.harness.episodes.context import RunContext, exact
-from raftstorm.harness.episodes.table import LAST_STAGE, TIMERS_S, Cell, Row
+from raftstorm.harness.episodes.table import LAST_STAGE, TIMERS_S, Row
 from raftstorm.harness.nemesis.commands import Heal, Inject, Load
 from raftstorm.harness.nemesis.program import Sleep, Steps, Until
+from raftstorm.results.bugs.main_phase import Cell
 
 SERVICES, CONNECTIONS, SILENT_CONNECTIONS, PAIRS = range(4)
 """The stages, in order. Few services have a timeout for a silent connection, so that fault comes late."""

@@ -1,14 +1,15 @@
-"""Lists the *moments* at which a search can inject a fault: the events of earlier runs that are likely to recur.
+"""Lists the events at which a search can inject a fault: those of earlier runs that are likely to recur.
 
 An event (log_events.py) is a log line, a change of role or a crash point. A crash point is a call to the disk, its
 file, and the changes that were unsynced at that time, as in "sync wal; unsynced: new data of snap".
 
 Each run counts its events by *situation*, such as during an election (situations.py). So an episode can bring that
-situation about, and then wait for the event. The moments are derived from those counts in three steps:
+situation about, and then wait for the event. The events are derived from those counts in three steps:
 
 1. `listed_events` splits each crash point, so that it has at most one unsynced change.
 2. `count_situations` adds up the runs, and drops the crash points whose unsynced change is irrelevant.
-3. `list_moments` drops the events that the next run is unlikely to see, and finds the usual situations of the others.
+3. `list_awaited_events` drops the events that the next run is unlikely to see, and finds the others'
+   usual situations.
 """
 
 from __future__ import annotations
@@ -19,10 +20,10 @@ from pathlib import PurePosixPath
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.faults.crash_points import RENAMING, TRUNCATION, CrashPoint, Unsynced
+from raftstorm.harness.search.real.log_events import LOG, crash_point_in, point_event
+from raftstorm.harness.search.real.situations import CATCH_UP, ELECTION, OUTAGE, START_UP, STEADY
 from raftstorm.harness.search.real.timing import Observed
-from raftstorm.harness.trials.log_events import LOG, crash_point_in, point_event
-from raftstorm.harness.trials.reach import Reach
-from raftstorm.harness.trials.situations import CATCH_UP, ELECTION, OUTAGE, START_UP, STEADY
+from raftstorm.results.bugs.main_phase import MainPhase
 
 CALL_ORDER: Final = ("rename", "sync", "truncate", "remove", "create", "write")
 """Calls that commit a change are tried first. A crash at the next sync can lose all that a crash at a write can."""
@@ -43,7 +44,7 @@ def _completes_a_rename(point: CrashPoint) -> bool:
 
 
 class CrashOrder(NamedTuple):
-    """A sort key for the moments at which to crash a server. The lowest is tried first."""
+    """A sort key for the events at which to crash a server. The lowest is tried first."""
 
     keeps_files: bool
     """False if unsynced content replaces a file, which is the likeliest way to lose data."""
@@ -51,11 +52,11 @@ class CrashOrder(NamedTuple):
     """The position in CALL_ORDER."""
     never_recurred: bool
     rank_by_frequency: int
-    """With an unsynced change, frequent moments come first, because a rare one is a chance overlap with another task.
-    Without one, rare moments come first, because they are steps of a recovery rather than routine work."""
+    """With an unsynced change, frequent events come first, because a rare one is a chance overlap with another task.
+    Without one, rare events come first, because they are steps of a recovery rather than routine work."""
 
 
-class Moment(NamedTuple):
+class AwaitedEvent(NamedTuple):
     """An event that an episode can wait for."""
 
     event: str
@@ -113,7 +114,7 @@ def count_situations(runs: Iterable[Observed]) -> dict[str, Counter[str]]:
     """Returns how often each listed event has occurred in each situation, without the irrelevant crash points."""
     situations: defaultdict[str, Counter[str]] = defaultdict(Counter)
     for run in runs:
-        for raw_event, counts in run.reach.events.items():
+        for raw_event, counts in run.main_phase.events.items():
             for event in listed_events(raw_event):
                 situations[event].update(counts)
     irrelevant = set(_irrelevant_points({event: counts.total() for event, counts in situations.items()}))
@@ -150,12 +151,14 @@ def _may_lack_a_sync(point: CrashPoint, change: Unsynced) -> bool:
     return point.path != path_to_sync
 
 
-def list_moments(runs: Sequence[Observed], changed: frozenset[str], declared: Iterable[str] = ()) -> list[Moment]:
-    """Returns the moments that can occur in a run in which these server parameters are `changed` from their defaults.
+def list_awaited_events(
+    runs: Sequence[Observed], changed: frozenset[str], declared: Iterable[str] = ()
+) -> list[AwaitedEvent]:
+    """Returns the events that can occur in a run in which these server parameters are `changed` from their defaults.
 
     The events that the system's client class has `declared` are included even if no run has seen them."""
     anywhere = frozenset({STEADY, ELECTION, START_UP, CATCH_UP})
-    moments = [Moment(event, point=None, situations=anywhere, occurrences=0) for event in declared]
+    awaited_events = [AwaitedEvent(event, point=None, situations=anywhere, occurrences=0) for event in declared]
 
     needed_parameters = _needed_parameters(runs)
     roles = _roles_by_event(runs)
@@ -169,21 +172,23 @@ def list_moments(runs: Sequence[Observed], changed: frozenset[str], declared: It
             continue  # its file probably has a random name
         usable_counts = counts
         if event.startswith(LOG):
-            comparable_runs = [run.reach for run in runs if needed_parameters[event] <= run.changed]
+            comparable_runs = [run.main_phase for run in runs if needed_parameters[event] <= run.changed]
             predictable = [situation for situation in counts if _is_predictable(event, situation, comparable_runs)]
             usable_counts = Counter({situation: counts[situation] for situation in predictable})
         if usable_counts:
             situations = _usual_situations(usable_counts)
             replaces_a_file = _replaces_a_file(point, rename_targets)
-            moments.append(Moment(event, point, situations, counts.total(), frozenset(roles[event]), replaces_a_file))
-    return moments
+            awaited_events.append(
+                AwaitedEvent(event, point, situations, counts.total(), frozenset(roles[event]), replaces_a_file)
+            )
+    return awaited_events
 
 
 def _needed_parameters(runs: Sequence[Observed]) -> dict[str, frozenset[str]]:
     """Returns for each listed event the parameters that it seems to need: those changed in every run that saw it."""
     needed: dict[str, frozenset[str]] = {}
     for run in runs:
-        for raw_event in run.reach.events:
+        for raw_event in run.main_phase.events:
             for event in listed_events(raw_event):
                 needed[event] = needed.get(event, run.changed) & run.changed
     return needed
@@ -192,7 +197,7 @@ def _needed_parameters(runs: Sequence[Observed]) -> dict[str, frozenset[str]]:
 def _roles_by_event(runs: Sequence[Observed]) -> defaultdict[str, set[str]]:
     roles: defaultdict[str, set[str]] = defaultdict(set)
     for run in runs:
-        for raw_event, roles_in_run in run.reach.event_roles.items():
+        for raw_event, roles_in_run in run.main_phase.event_roles.items():
             for event in listed_events(raw_event):
                 roles[event].update(roles_in_run)
     return roles
@@ -203,10 +208,10 @@ def _unsynced_rename_targets(events: Iterable[str]) -> set[str]:
     return {point.path for point in points if point.call == "rename" and point.unsynced}
 
 
-def _is_predictable(line: str, situation: str, runs: Sequence[Reach]) -> bool:
+def _is_predictable(line: str, situation: str, runs: Sequence[MainPhase]) -> bool:
     """Returns whether bringing a situation about is likely to make a node log a line.
 
-    That rules out the rarest lines, which have a random id in their text or follow from a one-off accident."""
+    That rules out the rarest lines, which have a random id in their text or follow from a one-off error."""
     counts: Counter[str] = Counter()
     for run in runs:
         counts.update(run.events.get(line, {}))

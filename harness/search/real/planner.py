@@ -1,7 +1,7 @@
 """Chooses the episodes of a run, so that all *families* of similar episodes get about the same time.
 
 An episode is built from an *entry*: a `Row` of a table, or a generated `Composition`. An entry is identified by its
-*choices*, such as the state, moment, action and victim ("a follower", "disk sync wal", "kill", "leader").
+*choices*, such as the state, event, action and victim ("a follower", "disk sync wal", "kill", "leader").
 
 1. List the entries that suit the run, and count what earlier runs have played.
 2. Take the family with the lowest `_FamilyRank`, and its entry with the lowest `_EntryRank`.
@@ -30,11 +30,11 @@ from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.schedules.episodes import fits
 from raftstorm.harness.search.real.compositions import COINCIDENCES, Composition, compositions
 from raftstorm.harness.search.real.connections import connection_rows
-from raftstorm.harness.search.real.items import list_moments
+from raftstorm.harness.search.real.items import list_awaited_events
+from raftstorm.harness.search.real.log_events import LOG
 from raftstorm.harness.search.real.member_changes import member_rows
 from raftstorm.harness.search.real.survey import survey_rows
 from raftstorm.harness.search.real.timing import Observed
-from raftstorm.harness.trials.log_events import LOG
 
 RECENT_RUNS: Final = 30
 """A family is charged only for its time in this many runs, so that each has its turn in a resumed search."""
@@ -60,7 +60,7 @@ class _EntryRank(NamedTuple):
     stage: int
     plays: int
     minus_new_pairs: int
-    """The more of its pairs of choices are untried, such as this action at this moment, the earlier an entry comes."""
+    """The more of its pairs of choices are untried, such as this action at this event, the earlier an entry comes."""
     repeats_fault_kinds: bool
     """False for a row with a kind of fault that the search has not used yet."""
 
@@ -74,14 +74,14 @@ def _list_entries(context: RunContext, runs: Sequence[Observed], changed_paramet
     rows = [row for row in rows if row.name not in futile or any(each.actions for each in row.episode(context).faults)]
     context.rng.shuffle(rows)
     declared_events = [LOG + pattern for pattern in traits(context.space.plan.system).log_events.values()]
-    moments = list_moments(runs, changed_parameters, declared_events)
-    strikes = sorted(compositions(context, moments), key=lambda strike: strike.priority)
-    return [*strikes, *rows]
+    awaited_events = list_awaited_events(runs, changed_parameters, declared_events)
+    composed = sorted(compositions(context, awaited_events), key=lambda each: each.priority)
+    return [*composed, *rows]
 
 
 def _futile_names(runs: Sequence[Observed]) -> set[str]:
     """Returns the episodes that recent runs have played repeatedly, and always without effect."""
-    played = [episode for run in runs[-RECENT_RUNS:] for episode in run.reach.episodes]
+    played = [episode for run in runs[-RECENT_RUNS:] for episode in run.main_phase.episodes]
     repeated = {name for name, count in Counter(each.name for each in played).items() if count >= MAX_FUTILE_PLAYS}
     return repeated - {episode.name for episode in played if episode.complete}
 
@@ -95,7 +95,7 @@ class _PlayCounts:
         self.plays: Counter[Choices] = Counter()
         self.pairs_by_family: defaultdict[str, set[Choices]] = defaultdict(set)
         for run in runs:
-            for played in run.reach.episodes:
+            for played in run.main_phase.episodes:
                 self._count_play(played.family, played.entry_choices)
 
         # From recent runs, for ranking families and for estimating lengths
@@ -103,9 +103,9 @@ class _PlayCounts:
         self.plays_with_background: Counter[Choices] = Counter()
         self.lengths_s_by_name: defaultdict[str, list[float]] = defaultdict(list)
         for run in reversed(runs[-RECENT_RUNS:]):
-            for played in run.reach.episodes:
+            for played in run.main_phase.episodes:
                 self.recent_s_by_family[played.family] += played.seconds
-                if run.reach.background == background:
+                if run.main_phase.background == background:
                     self.plays_with_background[played.entry_choices] += 1
                 if run.changed == changed_parameters:
                     self.lengths_s_by_name[played.name].append(played.seconds)

@@ -5,7 +5,7 @@ Between runs, `Reducer.due` says whether there is a failure to reduce and time f
 1. reads the failing run;
 2. gives it to the shrinker (shrink/real/), which removes faults and workloads but keeps the settings;
 3. journals the result as a `Reduction`;
-4. goes through the shrinker's runs, called *trials*, and makes each that showed a new failure a run of the search.
+4. goes through the shrinker's runs, called *attempts*, and makes each that showed a new failure a run of the search.
 
 An `Occurrence` is a failure in one run. Its `after` lists what preceded it, such as "kill" and "restart". Its `key` has
 its symptom, such as a lost write, and its class of trigger, such as a power failure. A *session* is one invocation of
@@ -26,56 +26,51 @@ import msgspec
 from raftstorm.checkers.events import FINAL_RESTART
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.raft.scenario_log import reached_in
+from raftstorm.harness.batch.cluster_runner import ClusterRunner
+from raftstorm.harness.batch.cluster_task import ClusterTask, plan_task
 from raftstorm.harness.batch.progress import BatchProgress
 from raftstorm.harness.episodes.space import SearchSpace
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.power import TORN_ON_ONE
 from raftstorm.harness.nemesis.targets import ALL
 from raftstorm.harness.schedules import Script
-from raftstorm.harness.search.bugs import (
-    Reduction,
-    list_bugs,
-    reductions_in,
-    waiting_for_measurement,
-    waiting_for_reduction,
-)
+from raftstorm.harness.search.real.reduction_queue import reductions_in, waiting_for_measurement, waiting_for_reduction
 from raftstorm.harness.search.real.short_schedule import short_schedule_of
 from raftstorm.harness.search.search_store import SearchStore
+from raftstorm.harness.shrink.real.attempt import Attempt, Target, copy_as_run, write_unreduced
 from raftstorm.harness.shrink.real.recording import Recording, read_recording
 from raftstorm.harness.shrink.real.search import RealShrinker
-from raftstorm.harness.shrink.real.trials import FinishedTrial, Target, copy_as_run, write_unreduced
 from raftstorm.harness.shrink.replay.attempts import journal_of
-from raftstorm.harness.trials.occurrences import Occurrence, occurrences_in
-from raftstorm.harness.trials.real_trial import RealTrial, plan_trial
-from raftstorm.harness.trials.real_trials import RealTrials
-from raftstorm.harness.trials.trial import TrialOutcome
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.failure_signature import Harm, failure_title, harm_of
 from raftstorm.results.analysis.likeness import (
     is_obscured_by,
 )
+from raftstorm.results.bugs.bug_list import Reduction, ranked_bugs
+from raftstorm.results.bugs.finished_run import FinishedRun
+from raftstorm.results.bugs.occurrences import Occurrence, occurrences_in
 from raftstorm.results.storage.comments import remove_unless_commented
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import BUG_REPORT, SCHEDULE, RunFolder
 
 SESSION_SHARE: Final = 1 / 3
 """Reductions get at most this share of a session's time."""
-TRIAL_S: Final = 12.0
-WRONG_DATA_TRIAL_S: Final = 18.0
-"""Wrong data usually depends on a race. A longer trial has more chances to hit it, at the same cost of starting."""
+ATTEMPT_S: Final = 12.0
+WRONG_DATA_ATTEMPT_S: Final = 18.0
+"""Wrong data usually depends on a race. A longer attempt has more chances to hit it, at the same cost of starting."""
 SHORT_ENOUGH_S: Final = 60.0
 MEASURED_RUNS: Final = 2
 """A reduction stops shortening at SHORT_ENOUGH_S, and measures its schedule in MEASURED_RUNS runs. `raftstorm shrink`
 does more of both, but in a search the time is better spent on reducing another bug."""
-MIN_TRIALS: Final = 2
-USUAL_TRIALS: Final = 5
-"""This many trials in a row are enough to confirm a good guess and to measure it."""
+MIN_ATTEMPTS: Final = 2
+USUAL_ATTEMPTS: Final = 5
+"""This many attempts in a row are enough to confirm a good guess and to measure it."""
 LONGEST_RUN_S: Final = 200.0
 """A reduction may have to wait this long for the runs in progress to end."""
 MAX_REDUCTION_S: Final = 600.0
 MAX_OVERTIME_S: Final = 45.0
 MAX_PORTIONS: Final = 3
-"""The time that is left is divided among at most this many areas (bugs.py) that have had no reduction."""
+"""The time that is left is divided among at most this many areas (occurrences.py) that have had no reduction."""
 FOLDER: Final = "reduced"
 
 
@@ -86,7 +81,7 @@ class Due(NamedTuple):
     seconds: float
     """Its time limit."""
     is_patient: bool = True
-    """False if a scenario gives way to the next one unless one of its first trials fails."""
+    """False if a scenario gives way to the next one unless one of its first attempts fails."""
 
     @property
     def is_scenario(self) -> bool:
@@ -99,13 +94,13 @@ class Reducer:
 
     space: SearchSpace
     store: SearchStore
-    trials: RealTrials
+    runner: ClusterRunner
     progress: BatchProgress
     reductions: list[Reduction]
     only_scenarios: bool = False
     _spent_s: float = field(default=0.0, init=False)
 
-    def due(self, outcomes: Sequence[TrialOutcome], overhead_s: float) -> Due | None:
+    def due(self, outcomes: Sequence[FinishedRun], overhead_s: float) -> Due | None:
         """Returns what to reduce now, if anything. Starting and ending a run takes `overhead_s`."""
         queue = waiting_for_reduction(outcomes, self.reductions)
         # A scenario needs no search, only a few runs for its rate. So it takes nothing from the other reductions.
@@ -113,26 +108,26 @@ class Reducer:
         violations = [] if self.progress.interrupted() else waiting_for_measurement(outcomes, self.reductions)
         for each, was_tried in violations:
             play = reached_in(each.outcome.scenarios)[-1]
-            trial_s = (play.end - play.begin) / 1e9 + TRIAL_S + overhead_s
-            if left_s > trial_s:  # an attempt without time for a trial would be the only one
+            attempt_s = (play.end - play.begin) / 1e9 + ATTEMPT_S + overhead_s
+            if left_s > attempt_s:  # a reduction without time for an attempt would be the only one
                 # A search that goes on must not spend all its time on a failure that seldom recurs.
-                share_s = max(SESSION_SHARE * self.progress.budget_s, (MIN_TRIALS + 1) * trial_s)
+                share_s = max(SESSION_SHARE * self.progress.budget_s, (MIN_ATTEMPTS + 1) * attempt_s)
                 is_patient = was_tried or len(violations) == 1
                 return Due(each, left_s if self.only_scenarios else min(left_s, share_s), is_patient)
         queue = [each for each in queue if not (reached_in(each.outcome.scenarios) or self.only_scenarios)]
         new_areas = {entry.area for entry in queue if not reductions_in(entry.area, self.reductions)}
-        seconds = self._time_limit_s(len(new_areas), trial_cost_s=TRIAL_S + overhead_s)
+        seconds = self._time_limit_s(len(new_areas), attempt_cost_s=ATTEMPT_S + overhead_s)
         if not queue or seconds is None:
             return None
         return Due(queue[0], seconds)
 
-    def _time_limit_s(self, new_areas: int, trial_cost_s: float) -> float | None:
+    def _time_limit_s(self, new_areas: int, attempt_cost_s: float) -> float | None:
         """Returns how long the next reduction may take, or None if it should not start now.
 
         For example, a session of 1,800 s has 600 s for reductions. With three new areas, the first gets a portion
         of 200 s. With one, it gets 300 s, because half is reserved for the failures that are still to be found."""
-        minimum_s = MIN_TRIALS * trial_cost_s
-        usual_s = USUAL_TRIALS * trial_cost_s
+        minimum_s = MIN_ATTEMPTS * attempt_cost_s
+        usual_s = USUAL_ATTEMPTS * attempt_cost_s
         has_deadline = isfinite(self.progress.budget_s)
         if has_deadline:
             available_s = min(SESSION_SHARE * self.progress.budget_s - self._spent_s, self.progress.time_left_s())
@@ -156,9 +151,9 @@ class Reducer:
         return None
 
     def reduce(
-        self, due: Due, outcomes: Sequence[TrialOutcome], overhead_s: float, numbers: Iterator[int]
-    ) -> list[tuple[RealTrial, TrialOutcome]]:
-        """Reduces a failure. Returns the trials that showed a new failure, as runs with the next `numbers`."""
+        self, due: Due, outcomes: Sequence[FinishedRun], overhead_s: float, numbers: Iterator[int]
+    ) -> list[tuple[ClusterTask, FinishedRun]]:
+        """Reduces a failure. Returns the attempts that showed a new failure, as runs with the next `numbers`."""
         run = due.occurrence.outcome
         verb = "measuring" if due.is_scenario else "reducing"
         self.progress.echo(
@@ -168,7 +163,7 @@ class Reducer:
         folder = self.store.folder / FOLDER / str(len(self.reductions) + 1)
         remove_unless_commented(folder)  # a killed session may have left it
 
-        trials: Sequence[FinishedTrial] = ()
+        attempts: Sequence[Attempt] = ()
         with self._timed_phase(is_charged=not due.is_scenario):
             try:
                 recording = self._read(due.occurrence, template)
@@ -177,29 +172,29 @@ class Reducer:
             else:
                 shrinker = self._create_shrinker(due, recording, template, folder, overhead_s)
                 reduction = self._shrink(due.occurrence, shrinker)
-                trials = shrinker.trials
+                attempts = shrinker.attempts
         if reduction.schedule or not self.progress.interrupted():  # otherwise a later session tries again
             source = due.occurrence
             self._record(msgspec.structs.replace(reduction, trigger=source.key.trigger, used_forms=source.forms), due)
 
-        numbered_trials = zip(self._with_new_failures(trials, outcomes), numbers, strict=False)
-        new_runs = [(template, self._store_as_run(trial, number)) for trial, number in numbered_trials]
-        _remove_trials(folder, keep=self.store.folder / reduction.run)
+        numbered_attempts = zip(self._with_new_failures(attempts, outcomes), numbers, strict=False)
+        new_runs = [(template, self._store_as_run(attempt, number)) for attempt, number in numbered_attempts]
+        _remove_attempts(folder, keep=self.store.folder / reduction.run)
         return new_runs
 
-    def write_remaining_reproducers(self, outcomes: Sequence[TrialOutcome]) -> None:
+    def write_remaining_reproducers(self, outcomes: Sequence[FinishedRun]) -> None:
         """Gives each bug that has no short schedule that of its first run which can still be read."""
-        for bug in list_bugs(outcomes, self.reductions):
+        for bug in ranked_bugs(outcomes, self.reductions):
             for each in () if bug.schedule else bug.occurrences:
                 with suppress(BadInput, StoreError):
                     recording = self._read(each, self._template(each.outcome))
-                    write_unreduced(RunFolder(self.store.run_path(each.outcome)), recording, each.sighting)
+                    write_unreduced(RunFolder(self.store.run_path(each.outcome)), recording, each.observation)
                     break
 
-    def _template(self, run: TrialOutcome) -> RealTrial:
+    def _template(self, run: FinishedRun) -> ClusterTask:
         workloads = run.choices.get("workload") or self.space.plan.experiment.workload
         experiment = msgspec.structs.replace(self.space.plan.experiment, seed=run.seed, workload=tuple(workloads))
-        return RealTrial(experiment, self.space.options, run.number, run.choices, Script())
+        return ClusterTask(experiment, self.space.options, run.number, run.choices, Script())
 
     @contextmanager
     def _timed_phase(self, *, is_charged: bool) -> Iterator[None]:
@@ -215,13 +210,13 @@ class Reducer:
 
     # Step 1: reading the run
 
-    def _read(self, occurrence: Occurrence, template: RealTrial) -> Recording:
+    def _read(self, occurrence: Occurrence, template: ClusterTask) -> Recording:
         """Reads the run of a failure for the shrinker. Raises BadInput or StoreError."""
         folder = RunFolder(self.store.run_path(occurrence.outcome))
         schedule = folder.path / SCHEDULE
         experiment = msgspec.structs.replace(template.experiment, schedule=str(schedule) if schedule.exists() else None)
-        plan = plan_trial(replace(template, experiment=experiment))
-        recording = read_recording(folder, plan, occurrence.sighting)
+        plan = plan_task(replace(template, experiment=experiment))
+        recording = read_recording(folder, plan, occurrence.observation)
         return replace(
             recording,
             settings=sorted(recording.other_workloads),
@@ -248,16 +243,16 @@ class Reducer:
     # Steps 2 and 3: shrinking it, and recording the result
 
     def _create_shrinker(
-        self, due: Due, recording: Recording, template: RealTrial, folder: Path, overhead_s: float
+        self, due: Due, recording: Recording, template: ClusterTask, folder: Path, overhead_s: float
     ) -> RealShrinker:
         return RealShrinker(
-            self.trials,
+            self.runner,
             template,
             folder,
             recording,
-            Target(due.occurrence.sighting),
+            Target(due.occurrence.observation),
             replace(self.progress, budget_s=self.progress.now_s() + due.seconds),
-            trial_s=WRONG_DATA_TRIAL_S if harm_of(due.occurrence.failure) is Harm.WRONG_DATA else TRIAL_S,
+            attempt_s=WRONG_DATA_ATTEMPT_S if harm_of(due.occurrence.failure) is Harm.WRONG_DATA else ATTEMPT_S,
             short_enough_s=SHORT_ENOUGH_S,
             measured_runs=MEASURED_RUNS,
             overtime_s=max(0, min(MAX_OVERTIME_S + overhead_s, self.progress.time_left_s() - due.seconds)),
@@ -269,9 +264,11 @@ class Reducer:
     def _shrink(self, occurrence: Occurrence, shrinker: RealShrinker) -> Reduction:
         """Runs the shrinker. The result has a schedule only if the failure recurred."""
         shrunk = shrinker.shrink()
-        reduction = Reduction(source=occurrence.outcome.number, failure=occurrence.failure, trials=len(shrinker.trials))
-        others = (other.sighting for trial in shrinker.trials for other in trial.other_failures)
-        if shrunk is None or any(is_obscured_by(occurrence.sighting, seen) for seen in others):
+        reduction = Reduction(
+            source=occurrence.outcome.number, failure=occurrence.failure, attempts=len(shrinker.attempts)
+        )
+        others = (other.observation for attempt in shrinker.attempts for other in attempt.other_failures)
+        if shrunk is None or any(is_obscured_by(occurrence.observation, seen) for seen in others):
             return reduction
         if shrunk.rate.runs == MEASURED_RUNS and shrunk.rate.failed == 0:  # it had failed only by luck
             return reduction
@@ -286,7 +283,7 @@ class Reducer:
         schedule = reduction.schedule
         nothing = "no shorter schedule was found"
         if due.is_scenario:
-            nothing = f"it was not reproduced in {plural(reduction.trials, 'run')} of that scenario alone"
+            nothing = f"it was not reproduced in {plural(reduction.attempts, 'run')} of that scenario alone"
         self.progress.echo(f"  {schedule.recipe}: {schedule}" if schedule else f"  {nothing}")
         if schedule and (report := self.store.folder / reduction.run / BUG_REPORT).exists():
             self.progress.echo(f"  bug report: {report}")
@@ -294,39 +291,37 @@ class Reducer:
         with self.store.reductions as journal:
             journal.append(reduction)
 
-    # Step 4: keeping the trials with a new failure
+    # Step 4: keeping the attempts with a new failure
 
-    def _with_new_failures(
-        self, trials: Sequence[FinishedTrial], outcomes: Sequence[TrialOutcome]
-    ) -> Iterator[FinishedTrial]:
-        """Yields each trial that is the first to show a symptom, or to show it with some known class of trigger.
+    def _with_new_failures(self, attempts: Sequence[Attempt], outcomes: Sequence[FinishedRun]) -> Iterator[Attempt]:
+        """Yields each attempt that is the first to show a symptom, or to show it with some known class of trigger.
 
-        A scenario's trial also counts if it has shown a known failure that still lacks a reliable schedule."""
-        unreliable = {bug.failure.symptom for bug in list_bugs(outcomes, self.reductions) if not bug.is_reliable}
+        A scenario's attempt also counts if it has shown a known failure that still lacks a reliable schedule."""
+        unreliable = {bug.failure.symptom for bug in ranked_bugs(outcomes, self.reductions) if not bug.is_reliable}
         seen_symptoms = {occurrence.key.symptom for occurrence in occurrences_in(outcomes)}
-        listed_keys = {key._replace(forms=()) for bug in list_bugs(outcomes, self.reductions) for key in bug.keys}
-        for trial in trials:
-            shown = trial.other_failures if trial.outcome.scenarios else occurrences_in([trial.outcome])
+        listed_keys = {key._replace(forms=()) for bug in ranked_bugs(outcomes, self.reductions) for key in bug.keys}
+        for attempt in attempts:
+            shown = attempt.other_failures if attempt.outcome.scenarios else occurrences_in([attempt.outcome])
             keys = {occurrence.key for occurrence in shown}
             has_new_symptom = any(key.symptom not in seen_symptoms for key in keys)
             has_new_class = any(key.trigger != triggers.UNKNOWN for key in keys - listed_keys)
-            others = {key.symptom for key in keys} if trial.outcome.scenarios else set()
+            others = {key.symptom for key in keys} if attempt.outcome.scenarios else set()
             if has_new_symptom or has_new_class or others & unreliable:
                 unreliable -= others
                 seen_symptoms |= {key.symptom for key in keys}
                 listed_keys |= keys
-                yield trial
+                yield attempt
 
-    def _store_as_run(self, trial: FinishedTrial, number: int) -> TrialOutcome:
-        """Stores a trial as a run of the search. Its schedule is simple, so its new failure is easy to reduce."""
-        outcome = msgspec.structs.replace(trial.outcome, number=number)
-        self.progress.echo(f"attempt {trial.number} has shown another failure, and is kept as run {number}")
+    def _store_as_run(self, attempt: Attempt, number: int) -> FinishedRun:
+        """Stores an attempt as a run of the search. Its schedule is simple, so its new failure is easy to reduce."""
+        outcome = msgspec.structs.replace(attempt.outcome, number=number)
+        self.progress.echo(f"attempt {attempt.number} has shown another failure, and is kept as run {number}")
         with suppress(OSError, BadInput, StoreError):  # it is listed even if its directory cannot be kept
-            copy_as_run(trial, self.store.run_path(outcome))
+            copy_as_run(attempt, self.store.run_path(outcome))
         return outcome
 
 
-def _remove_trials(folder: Path, keep: Path) -> None:
+def _remove_attempts(folder: Path, keep: Path) -> None:
     for path in list(folder.glob("*")):
         if path != keep:
             remove_unless_commented(path)

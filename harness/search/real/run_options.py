@@ -22,8 +22,8 @@ from raftstorm.harness.episodes.timing import Timing
 from raftstorm.harness.nemesis.program import Episode
 from raftstorm.harness.options.load_shapes import BURSTS, DELETES, GROUPS, REREADS, supported_load_shapes
 from raftstorm.harness.plugins.system import traits
-from raftstorm.harness.trials.avoidance import workload_label
-from raftstorm.harness.trials.trial import TrialOutcome
+from raftstorm.harness.search.real.avoidance import workload_label
+from raftstorm.results.bugs.finished_run import FinishedRun
 
 T = TypeVar("T")
 
@@ -147,23 +147,23 @@ def _call_timeout_s(timing: Timing, factor: int) -> float:
     return round(factor * base_s, 2)
 
 
-def bearable_rate(context: RunContext, rate: float, finished: Sequence[TrialOutcome]) -> float:
+def bearable_rate(context: RunContext, rate: float, finished: Sequence[FinishedRun]) -> float:
     """Lowers a rate to what the system can bear: half of any under which it was slow, and mostly served nothing."""
     hands_work_on = context.role.has(Has.DEPENDENCIES) or not context.role.has(Has.DATA)
     if hands_work_on and context.space.plan.experiment.read_mode == "eventual":
         rate = MIN_RATE  # a front end accepts far more than its workers can do
     for run in finished:
-        if run.reach and run.reach.is_mostly_stalled and not (run.reach.has_latency or run.findings or run.expected):
-            is_slow = run.reach.latency_s is None or run.reach.latency_s > BUSY_LATENCY_S
+        if run.main_phase and run.main_phase.is_mostly_stalled and not (run.main_phase.has_latency or run.failures):
+            is_slow = run.main_phase.latency_s is None or run.main_phase.latency_s > BUSY_LATENCY_S
             if is_slow and "rate" in run.choices:
                 rate = min(rate, max(TRICKLE_RATE, run.choices["rate"] / 2))
     return rate
 
 
-def choose_background(context: RunContext, number: int, finished: Sequence[TrialOutcome]) -> Background:
+def choose_background(context: RunContext, number: int, finished: Sequence[FinishedRun]) -> Background:
     """Returns the load and the latency for all episodes of a run."""
     background = _in_turn(BACKGROUNDS, number)
-    starved = sum(run.reach.has_latency and run.reach.is_mostly_stalled for run in finished if run.reach)
+    starved = sum(run.main_phase.has_latency and run.main_phase.is_mostly_stalled for run in finished if run.main_phase)
     share = LATENCY_SHARES[min(starved, len(LATENCY_SHARES) - 1)]
     may_slow_links = share > 0 and context.allows(Episode("latency", (context.latency,)))
     return background._replace(has_latency=background.has_latency and may_slow_links, latency_share=share)

@@ -30,7 +30,7 @@ import msgspec
 from raftstorm.checkers.cluster.roles import Has
 from raftstorm.harness.episodes.context import RunContext, single_fault
 from raftstorm.harness.episodes.space import SearchSpace
-from raftstorm.harness.episodes.table import FAILOVER, Cell
+from raftstorm.harness.episodes.table import FAILOVER
 from raftstorm.harness.episodes.timing import CALIBRATION_S, Timing
 from raftstorm.harness.nemesis.program import Episode, Until
 from raftstorm.harness.options.plugin_selection import NONE
@@ -40,9 +40,11 @@ from raftstorm.harness.plugins.topology import numbered_nodes
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.schedules.episodes import fits, in_a_row
 from raftstorm.harness.search.real import run_options
+from raftstorm.harness.search.real.avoidance import UNRESTRICTED_EVERY, form_label
 from raftstorm.harness.search.real.compositions import compositions
 from raftstorm.harness.search.real.connections import connection_rows
 from raftstorm.harness.search.real.planner import MIN_EPISODE_S, RECENT_RUNS, Planner
+from raftstorm.harness.search.real.search_task import SearchTask
 from raftstorm.harness.search.real.survey import survey_rows
 from raftstorm.harness.search.real.survey_results import SurveyResults
 from raftstorm.harness.search.real.timing import (
@@ -53,10 +55,9 @@ from raftstorm.harness.search.real.timing import (
     observed,
     setting_names,
 )
-from raftstorm.harness.trials.avoidance import UNRESTRICTED_EVERY, form_label
-from raftstorm.harness.trials.real_trial import RealTrial
-from raftstorm.harness.trials.trial import TrialOutcome
 from raftstorm.harness.world.random_streams import stream
+from raftstorm.results.bugs.finished_run import FinishedRun
+from raftstorm.results.bugs.main_phase import Cell
 
 STRICT_POWER_EVERY: Final = 9
 """In one of this many runs, a power failure may lose whatever POSIX allows, and not only what Linux can."""
@@ -90,8 +91,8 @@ class NextRun:
 
     space: SearchSpace
     number: int
-    finished: Sequence[TrialOutcome]
-    running: Sequence[RealTrial]
+    finished: Sequence[FinishedRun]
+    running: Sequence[SearchTask]
     avoided: frozenset[str]
     """The labels of what leads to known failures, such as "power faults"."""
     overhead_s: float
@@ -107,11 +108,11 @@ class NextRun:
         """Leaves out the options that the user has set."""
         return {name: value for name, value in choices.items() if name not in self.space.options}
 
-    def plan(self, seed: int, services: Sequence[str]) -> RealTrial:
+    def plan(self, seed: int, services: Sequence[str]) -> SearchTask:
         """`services` are the nodes of a compose file, if an earlier run has identified them."""
         unrestricted, choices = self._choose_options(services, stream(seed, "search"))
-        if self._is_maintenance_due() and (trial := self._maintenance_run(seed, choices, unrestricted)):
-            return trial
+        if self._is_maintenance_due() and (task := self._maintenance_run(seed, choices, unrestricted)):
+            return task
         if self._is_contention_due(unrestricted):
             return self._contention_run(seed, choices, unrestricted.rng)
         context, planner = self._create_planner(unrestricted, setting_names(choices["param"]))
@@ -134,13 +135,13 @@ class NextRun:
         )
         choices |= self._forms(choices, context.avoided, stream(seed, "forms"), self.number)
         choices["nemesis"] = list(script.kinds or self.space.kinds)
-        return RealTrial(
+        return SearchTask(
             msgspec.structs.replace(self.space.plan.experiment, seed=seed),
             self.space.options,
             self.number,
             choices,
             script,
-            planner.families,
+            families=planner.families,
             calibrates=not self._is_calibrated and _may_have_polled_leader(context),
             is_first=not observed(self.finished) and not self.running,
             background=context.background.name,
@@ -170,8 +171,8 @@ class NextRun:
         return 2 * spent_s <= total_s if len(context.replicas) == 1 else 3 * spent_s < total_s
 
     def _spent_s(self, is_counted: Callable[[Mapping[str, Any]], bool]) -> float:
-        seconds = [(run.choices, run.wall_s) for run in self.finished]
-        seconds += [(trial.choices, trial.choices.get("time-limit", 0) + self.overhead_s) for trial in self.running]
+        seconds = [(run.choices, run.seconds) for run in self.finished]
+        seconds += [(task.choices, task.choices.get("time-limit", 0) + self.overhead_s) for task in self.running]
         return sum(each for choices, each in seconds if is_counted(choices))
 
     def _is_maintenance_due(self) -> bool:
@@ -180,7 +181,7 @@ class NextRun:
             return False
         return self._spent_s(has_cold_data) <= MAINTENANCE_SHARE * self._spent_s(lambda _: True)
 
-    def _maintenance_run(self, seed: int, choices: Mapping[str, Any], context: RunContext) -> RealTrial | None:
+    def _maintenance_run(self, seed: int, choices: Mapping[str, Any], context: RunContext) -> SearchTask | None:
         """Returns None if there is no time, or no kind of maintenance that the servers have and that is not avoided."""
         context, space, rng = replace(context, avoided=self.avoided), self.space, context.rng
         episodes = [
@@ -190,7 +191,7 @@ class NextRun:
         episodes = [each for each in episodes if context.allows(each)]
         if not episodes or self.time_left_s() < MAINTENANCE_S + self.overhead_s:
             return None
-        earlier = [*(run.choices for run in self.finished), *(trial.choices for trial in self.running)]
+        earlier = [*(run.choices for run in self.finished), *(task.choices for task in self.running)]
         turn = sum(map(has_cold_data, earlier))
         own = {**choices, **self._unless_given({**run_options.choose_maintenance(turn), "time-limit": MAINTENANCE_S})}
         own.pop("sync-delay", None)
@@ -200,7 +201,7 @@ class NextRun:
         script = in_a_row(episodes, Until(writes=1, timeout_s=context.timing.timeout_s), limit_s)
         own |= {"workload": [space.hot_key_workloads[turn % len(space.hot_key_workloads)]], "nemesis": [*script.kinds]}
         experiment, avoided = msgspec.structs.replace(space.plan.experiment, seed=seed), tuple(sorted(self.avoided))
-        return RealTrial(experiment, space.options, self.number, own, script, avoided=avoided)
+        return SearchTask(experiment, space.options, self.number, own, script, avoided=avoided)
 
     def _forms_beside_cold_data(self, rng: Random) -> dict[str, Any]:
         system, entries = self.space.plan.system, self.space.plan.experiment.forms
@@ -210,8 +211,8 @@ class NextRun:
         chosen = {*rng.sample(allowed, min(len(allowed), MAINTENANCE_FORMS)), *set(allowed).intersection(stated)}
         return {"forms": narrowed(entries, sorted(chosen))} if names else {}
 
-    def _contention_run(self, seed: int, choices: Mapping[str, Any], rng: Random) -> RealTrial:
-        earlier = [*(run.choices for run in self.finished), *(trial.choices for trial in self.running)]
+    def _contention_run(self, seed: int, choices: Mapping[str, Any], rng: Random) -> SearchTask:
+        earlier = [*(run.choices for run in self.finished), *(task.choices for task in self.running)]
         turn, workloads = sum(map(is_contention, earlier)), self.space.transactional_workloads
         length_s = max(min(LENGTH_S), min(LENGTH_IN_OVERHEADS) * self.overhead_s)
         length_s = max(MIN_LENGTH_S, min(length_s, max(LENGTH_S), self.time_left_s() - self.overhead_s))
@@ -222,21 +223,21 @@ class NextRun:
         experiment = msgspec.structs.replace(self.space.plan.experiment, seed=seed)
         own |= self._forms({}, self.avoided, rng, turn)
         avoided = tuple(sorted(self.avoided))
-        return RealTrial(
+        return SearchTask(
             experiment, self.space.options, self.number, own, Script(), is_first=not earlier, avoided=avoided
         )
 
     def is_surveying(self) -> bool:
         """Returns True until the survey is complete, or the runs fail before they can play an episode."""
         runs = observed(self.finished)
-        if runs and not runs[-1].reach.episodes:
+        if runs and not runs[-1].main_phase.episodes:
             return False
         return bool(self._pending_survey(self._context(estimate_timing(runs, ()), {}, Random(0))))
 
-    def _pending_survey(self, context: RunContext, running: Sequence[RealTrial] = ()) -> list[Episode]:
+    def _pending_survey(self, context: RunContext, running: Sequence[SearchTask] = ()) -> list[Episode]:
         results = SurveyResults(self.finished)
-        planned = {episode.name for trial in running for episode in trial.episodes}
-        planned |= {cell.episode for trial in running for cell in trial.leaderless_cells}
+        planned = {episode.name for task in running for episode in task.episodes}
+        planned |= {cell.episode for task in running for cell in task.leaderless_cells}
         episodes = [row.episode(context) for row in survey_rows(context) if row.cell and results.is_pending(row.cell)]
         limit_s = self.space.options.get("time-limit") or max(LENGTH_S)
         return [episode for episode in episodes if episode.name not in planned and fits(episode, limit_s)]
@@ -264,7 +265,7 @@ class NextRun:
     def _context(self, timing: Timing, choices: Mapping[str, Any], rng: Random) -> RunContext:
         topology = self.space.plan.topology
         replicas = [name for name in topology.names if name not in topology.supporting_nodes]
-        runs = [run.reach for run in observed(self.finished)]
+        runs = [run.main_phase for run in observed(self.finished)]
         return RunContext(
             self.space,
             timing,
@@ -297,8 +298,8 @@ class NextRun:
             return None
         timing = replace(context.timing, timeout_s=wait_s, followers=len(context.replicas) - 1)
         context = replace(context, timing=timing)
-        strikes = [strike for strike in compositions(context, moments=[]) if strike.family == FAILOVER]
-        failovers = [strike.episode(context) for strike in strikes]
+        composed = [each for each in compositions(context, awaited_events=[]) if each.family == FAILOVER]
+        failovers = [each.episode(context) for each in composed]
         allowed = [episode for episode in failovers if context.allows(episode)]
         if not allowed:
             return None
@@ -314,8 +315,8 @@ class NextRun:
         self, planner: Planner, timing: Timing, survey: Sequence[Episode]
     ) -> tuple[list[Episode], float]:
         """Returns the episodes of a run, and its time limit."""
-        for trial in self.running:
-            for episode in trial.episodes:
+        for task in self.running:
+            for episode in task.episodes:
                 planner.count(episode)
         if limit_s := self.space.options.get("time-limit"):
             return planner.plan(limit_s, limit_s, survey), limit_s
@@ -345,10 +346,10 @@ class NextRun:
     ) -> dict[str, Any]:
         usage = run_options.Usage({episode.family for episode in episodes})
         for outcome in self.finished:
-            if outcome.reach:
-                usage.add_run(outcome.choices, {episode.family for episode in outcome.reach.episodes})
-        for trial in self.running:
-            usage.add_run(trial.choices, {episode.family for episode in trial.episodes})
+            if outcome.main_phase:
+                usage.add_run(outcome.choices, {episode.family for episode in outcome.main_phase.episodes})
+        for task in self.running:
+            usage.add_run(task.choices, {episode.family for episode in task.episodes})
         # No failover is measured across a pause of the load, and a slow one always meets one.
         measures_gaps, turns = is_calibration or is_survey, run_options.IN_GROUPS
         in_groups = turns[self.number % len(turns)] and not measures_gaps

@@ -15,11 +15,12 @@ from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.node_coverage.tracing import RealRunTracing
 from raftstorm.harness.plugins.backend import Backend
 from raftstorm.harness.search.explorer import Explorer
+from raftstorm.harness.search.real.earlier_bugs import EarlierBugs
 from raftstorm.harness.search.real.reduction import Reducer
-from raftstorm.harness.search.real.retrial import Retrial
-from raftstorm.harness.search.real.search_trials import SearchTrials
+from raftstorm.harness.search.real.search_runner import SearchRunner
 from raftstorm.harness.search.real.strategy import RealStrategy
 from raftstorm.harness.search.search_store import SearchStore
+from raftstorm.results.analysis.same_failure import restore_groups
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.views.contained import contained
 
@@ -65,28 +66,28 @@ def run_search(
     """Returns the version that the latest run recorded. The results are in `explorer` and in `store`.
 
     It begins with the reproducers of the `last_search`. Raises CannotRun or StoreError if no run was possible."""
-    with SearchTrials(store, progress, *clusters, tracing) as trials:
+    with SearchRunner(store, progress, *clusters, tracing) as tasks:
         own_status = progress.status
-        progress.status = lambda: [*trials.status(), *own_status()]
+        progress.status = lambda: [*tasks.status(), *own_status()]
         if last_search:
-            Retrial(space, store, trials, progress).run(last_search)
+            EarlierBugs(space, store, tasks, progress).run(last_search)
             if not explorer.keep_going and any(store.journal.read()):  # it has its failure
                 max_runs = 0
         reductions = [*store.reductions.read()]
-        reducer = Reducer(space, store, trials, progress, reductions, not explorer.keep_going)
+        reducer = Reducer(space, store, tasks, progress, reductions, not explorer.keep_going)
         create_strategy = partial(
             RealStrategy, space, time_left_s=progress.time_left_s, reductions=reductions, reducer=reducer
         )
         try:
-            for _, outcome in explorer.explore(trials, progress, max_runs, create_strategy):
-                titles = "; ".join(group.title for group in outcome.groups)
+            for _, outcome in explorer.explore(tasks, progress, max_runs, create_strategy):
+                titles = "; ".join(group.title for group in restore_groups(outcome.unexpected))
                 progress.echo(f"  {titles}: {store.run_path(outcome)}")
                 if explorer.has_its_result:
-                    trials.stop()
+                    tasks.stop()
         except (CannotRun, StoreError) as error:
             if not explorer.totals.runs:
                 raise
-            explorer.journal_error = str(error)  # the results so far come before this error
+            explorer.stop_reason = str(error)  # the results so far come before this error
     with contained("the reproducers", on_view_error):
         reducer.write_remaining_reproducers(explorer.totals.failures)
-    return trials.tested
+    return tasks.tested

@@ -15,8 +15,8 @@ from raftstorm.harness.episodes.space import SearchSpace
 from raftstorm.harness.scenarios.catalog import SCENARIOS, SWEEPS
 from raftstorm.harness.scenarios.options import SIZES, needed_workloads, scenario_faults, scenario_workloads
 from raftstorm.harness.schedules import Script
-from raftstorm.harness.trials.real_trial import RealTrial
-from raftstorm.harness.trials.trial import TrialOutcome
+from raftstorm.harness.search.real.search_task import SearchTask
+from raftstorm.results.bugs.finished_run import FinishedRun
 
 PER_RUN: Final = 6
 """Several clusters can share the list, and a violation need not wait long for the others to end."""
@@ -36,17 +36,17 @@ class Budget(NamedTuple):
     jobs: int = 1
 
 
-def plays_scenarios(run: TrialOutcome | RealTrial) -> bool:
+def plays_scenarios(run: FinishedRun | SearchTask) -> bool:
     return "scenario" in run.choices
 
 
-def checklist(names: Iterable[str], outcomes: Iterable[TrialOutcome]) -> list[Play]:
+def checklist(names: Iterable[str], outcomes: Iterable[FinishedRun]) -> list[Play]:
     """Returns what the runs together have shown about each scenario."""
     unplayed = [Play(name, Ending.NOT_PLAYED) for name in names]
     return best_known([*unplayed, *(play for run in outcomes for play in run.scenarios)])
 
 
-def _play_counts(runs: Sequence[TrialOutcome]) -> Counter[str]:
+def _play_counts(runs: Sequence[FinishedRun]) -> Counter[str]:
     counts = Counter[str]()
     for run in runs:
         played = [play.name for play in run.scenarios if play.outcome is not Ending.NOT_PLAYED]
@@ -55,23 +55,23 @@ def _play_counts(runs: Sequence[TrialOutcome]) -> Counter[str]:
 
 
 def _least_played(
-    space: SearchSpace, finished: Sequence[TrialOutcome], running: Sequence[RealTrial]
+    space: SearchSpace, finished: Sequence[FinishedRun], running: Sequence[SearchTask]
 ) -> tuple[int, list[str]]:
     """Returns the fewest plays of any scenario that no run has violated, and the scenarios with that many."""
     own = [*filter(plays_scenarios, finished)]
-    counts = Counter(name for trial in running for name in trial.choices.get("scenario", ())) + _play_counts(own)
+    counts = Counter(name for task in running for name in task.choices.get("scenario", ())) + _play_counts(own)
     violated = violated_in(play for run in own for play in run.scenarios)
     names = [name for name in space.scenarios if name not in violated]
     turn = min((counts[name] for name in names), default=0)
     return turn, [name for name in names if counts[name] == turn]
 
 
-def _spent_s(finished: Sequence[TrialOutcome]) -> float:
-    return sum(run.wall_s for run in finished if plays_scenarios(run))
+def _spent_s(finished: Sequence[FinishedRun]) -> float:
+    return sum(run.seconds for run in finished if plays_scenarios(run))
 
 
 def is_in_first_pass(
-    space: SearchSpace, finished: Sequence[TrialOutcome], running: Sequence[RealTrial], budget: Budget
+    space: SearchSpace, finished: Sequence[FinishedRun], running: Sequence[SearchTask], budget: Budget
 ) -> bool:
     """Returns True while a scenario has not been played, and there is time for it."""
     run_s = _spent_s(finished) / max(1, sum(map(plays_scenarios, finished)))
@@ -92,14 +92,14 @@ def plan_scenario_run(
     space: SearchSpace,
     number: int,
     seed: int,
-    finished: Sequence[TrialOutcome],
-    running: Sequence[RealTrial],
+    finished: Sequence[FinishedRun],
+    running: Sequence[SearchTask],
     budget: Budget,
-) -> RealTrial | None:
+) -> SearchTask | None:
     """Returns a run of the least played scenarios that no run has violated, if one is due."""
     turn, names = _least_played(space, finished, running)
     is_playing = any(map(plays_scenarios, running))
-    has_share = not is_playing and _spent_s(finished) < SHARE * sum(run.wall_s for run in finished)
+    has_share = not is_playing and _spent_s(finished) < SHARE * sum(run.seconds for run in finished)
     if not (names and (has_share or is_in_first_pass(space, finished, running, budget))):
         return None
 
@@ -116,4 +116,4 @@ def plan_scenario_run(
         "param": [values[0] for values in space.settings.values()],
     }
     experiment = msgspec.structs.replace(plan.experiment, seed=seed)
-    return RealTrial(experiment, space.options, number, choices, Script(), is_first=not (finished or running))
+    return SearchTask(experiment, space.options, number, choices, Script(), is_first=not (finished or running))

@@ -14,16 +14,16 @@ from msgspec.structs import replace
 
 from raftstorm.checkers.faults.effects import SILENT
 from raftstorm.harness.schedules import write_script
+from raftstorm.harness.shrink.real.attempt import Target
 from raftstorm.harness.shrink.real.search import Shrunk
-from raftstorm.harness.shrink.real.trials import Target
-from raftstorm.harness.trials.occurrences import Occurrence, occurrences_in
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.failure_signature import Failure
-from raftstorm.results.nightly.journal_entry import ShortSchedule
+from raftstorm.results.bugs.occurrences import Occurrence, occurrences_in
+from raftstorm.results.bugs.short_schedule import ShortSchedule
 
 
 def short_schedule_of(source: Occurrence, shrunk: Shrunk) -> ShortSchedule:
-    """Returns the record of a reduced schedule. It has what the trials showed, which may be less than `source` did."""
+    """Returns the record of a reduced schedule. It has what the attempts showed, which may be less than `source`."""
     example = shrunk.example.reproductions[0]
     episode_names = list(dict.fromkeys(episode.name for episode in shrunk.schedule.script.episodes))
     common = _common_circumstances(shrunk)
@@ -47,13 +47,13 @@ def short_schedule_of(source: Occurrence, shrunk: Shrunk) -> ShortSchedule:
         specific=None
         if example.failure == example.group.primary
         else replace(example.failure, forms=shrunk.needed_forms),
-        sighting=Target(source.sighting).narrowed_to(example.sighting, shrunk.needed_forms),
+        observation=Target(source.observation).narrowed_to(example.observation, shrunk.needed_forms),
     )
 
 
 def _common_circumstances(shrunk: Shrunk) -> set[str]:
     """Returns the circumstances that a schedule's failures share. Only their most frequent class of trigger counts."""
-    failures = [failure for trial in shrunk.trials for failure in trial.reproductions]
+    failures = [failure for attempt in shrunk.attempts for failure in attempt.reproductions]
     known_classes = [failure.key.trigger for failure in failures if failure.key.trigger != triggers.UNKNOWN]
     usual_class = mode(known_classes) if known_classes else triggers.UNKNOWN
     circumstances = [set(failure.after) for failure in failures if failure.key.trigger == usual_class]
@@ -61,23 +61,23 @@ def _common_circumstances(shrunk: Shrunk) -> set[str]:
 
 
 def _symptom_shares(shrunk: Shrunk, trigger: str) -> dict[Failure, float]:
-    """Returns the share of a schedule's trials that showed each symptom, with this or an unknown class."""
-    if len(shrunk.trials) < 2:  # a single trial shows no rate
+    """Returns the share of a schedule's attempts that showed each symptom, with this or an unknown class."""
+    if len(shrunk.attempts) < 2:  # a single attempt shows no rate
         return {}
     failures = []
-    trials_by_symptom: dict[tuple[str, ...], set[int]] = defaultdict(set)
-    for occurrence in occurrences_in(trial.outcome for trial in shrunk.trials):
+    attempts_by_symptom: dict[tuple[str, ...], set[int]] = defaultdict(set)
+    for occurrence in occurrences_in(attempt.outcome for attempt in shrunk.attempts):
         if occurrence.key.trigger in (trigger, triggers.UNKNOWN):
             failures.append(occurrence.failure)
-            trials_by_symptom[occurrence.failure.symptom].add(occurrence.outcome.number)
-    return {failure: round(len(trials_by_symptom[failure.symptom]) / len(shrunk.trials), 2) for failure in failures}
+            attempts_by_symptom[occurrence.failure.symptom].add(occurrence.outcome.number)
+    return {failure: round(len(attempts_by_symptom[failure.symptom]) / len(shrunk.attempts), 2) for failure in failures}
 
 
 def _labels_to_avoid(source: Occurrence, episode_names: Sequence[str]) -> Mapping[str, int]:
     """Returns the labels by which later runs can avoid the episodes of a schedule (avoidance.py)."""
-    if not episode_names or source.outcome.reach is None:
+    if not episode_names or source.outcome.main_phase is None:
         return {}
-    for episode in source.outcome.reach.episodes:
+    for episode in source.outcome.main_phase.episodes:
         if episode.name in episode_names:
             return episode.labels
     return source.suspect  # the shrinker has made up a new episode, which has no labels of its own

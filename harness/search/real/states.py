@@ -1,7 +1,7 @@
-"""The states that an episode can put a cluster in, such as an election, in order to strike during them.
+"""The states that an episode can put a cluster in, such as an election, in order to inject faults during them.
 
 Each `State` has a function that returns the steps that bring it about (nemesis/program.py), and names a node to watch.
-compositions.py adds a trigger, which strikes when the watched node reaches some *moment*, such as a log line.
+compositions.py adds a trigger, which acts when the watched node reaches some *event*, such as a log line.
 """
 
 from __future__ import annotations
@@ -16,9 +16,9 @@ from raftstorm.harness.nemesis.commands import Heal, Inject
 from raftstorm.harness.nemesis.program import Sleep, Steps
 from raftstorm.harness.nemesis.targets import ALL, LEADER
 from raftstorm.harness.plugins.node.trigger_steps import ABSENT
-from raftstorm.harness.search.real.items import Moment
-from raftstorm.harness.trials.log_events import STATUS_EVENTS
-from raftstorm.harness.trials.situations import CATCH_UP, ELECTION, OUTAGE, START_UP, STEADY
+from raftstorm.harness.search.real.items import AwaitedEvent
+from raftstorm.harness.search.real.log_events import STATUS_EVENTS
+from raftstorm.harness.search.real.situations import CATCH_UP, ELECTION, OUTAGE, START_UP, STEADY
 
 SETTLE_S: Final = 1.0
 """A trigger at a routine event fires within this time, and a cluster without load comes to rest."""
@@ -38,7 +38,7 @@ class State(NamedTuple):
     clause: str
     """The subject and the clause are parts of the episode's name, such as "a node" and "as it restarts"."""
     situations: tuple[str, ...]
-    """A moment can occur in this state if an earlier run has seen it in one of these situations (situations.py)."""
+    """An event can occur in this state if an earlier run has seen it in one of these situations (situations.py)."""
     setup: Callable[[RunContext], Setup]
     phase: str | None = None
     """Completes the name of a family of episodes, as in "crash point during start-up". An unusual state has no such
@@ -86,7 +86,7 @@ def _in_role(role: Role, setup: Callable[[RunContext], Setup]) -> Callable[[RunC
 
 
 def _behind(context: RunContext) -> Setup:
-    """The replica returns only after the strike."""
+    """The replica returns only after the fault."""
     before, after = _catching_up(context)
     return Setup(before, [Sleep(SETTLE_S), *after])
 
@@ -146,17 +146,17 @@ def role_states(context: RunContext) -> Iterator[State]:
             yield State(ABSENT, subject, "as it catches up", (CATCH_UP,), setup, "during catch-up", role=name)
 
 
-def can_occur(moment: Moment, state: State, context: RunContext) -> bool:
-    """Returns whether a moment has been seen in a state's situations, and on the nodes that the state watches."""
-    if moment.situations.isdisjoint(state.situations):
+def can_occur(awaited: AwaitedEvent, state: State, context: RunContext) -> bool:
+    """Returns whether an event has been seen in a state's situations, and on the nodes that the state watches."""
+    if awaited.situations.isdisjoint(state.situations):
         return False
-    occurs_in_any_role = not moment.roles
+    occurs_in_any_role = not awaited.roles
     if state.role:
-        if moment.event in STATUS_EVENTS:  # such a role has no elections
+        if awaited.event in STATUS_EVENTS:  # such a role has no elections
             return False
-        return occurs_in_any_role or state.role in moment.roles
+        return occurs_in_any_role or state.role in awaited.roles
     if state is HEALTHY and not context.followers:  # it would duplicate one of `role_states`
         return False
     if state.watched == "any" or occurs_in_any_role:
         return True
-    return any(role not in context.space.supporting_roles for role in moment.roles)
+    return any(role not in context.space.supporting_roles for role in awaited.roles)

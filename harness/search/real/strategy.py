@@ -19,8 +19,9 @@ from itertools import filterfalse
 from math import inf, isfinite
 
 from raftstorm.checkers.raft.scenario_log import Ending
+from raftstorm.harness.batch.cluster_task import ClusterTask
 from raftstorm.harness.episodes.space import SearchSpace
-from raftstorm.harness.search.bugs import Bug, Reduction, list_bugs
+from raftstorm.harness.search.real.avoidance import form_label, what_to_avoid
 from raftstorm.harness.search.real.reduction import Due, Reducer
 from raftstorm.harness.search.real.run_plan import MIN_LENGTH_S, NextRun
 from raftstorm.harness.search.real.scenario_runs import (
@@ -30,14 +31,14 @@ from raftstorm.harness.search.real.scenario_runs import (
     plan_scenario_run,
     plays_scenarios,
 )
-from raftstorm.harness.search.real.search_trials import SearchTrials
-from raftstorm.harness.trials.avoidance import form_label, what_to_avoid
-from raftstorm.harness.trials.occurrences import occurrences_in
-from raftstorm.harness.trials.real_trial import RealTrial
-from raftstorm.harness.trials.space import read_space
-from raftstorm.harness.trials.trial import TrialOutcome
+from raftstorm.harness.search.real.search_runner import SearchRunner
+from raftstorm.harness.search.real.search_task import SearchTask
+from raftstorm.harness.search.real.space import read_space
 from raftstorm.results.analysis.expected_patterns import named_forms
 from raftstorm.results.analysis.triggers import NO_FAULT
+from raftstorm.results.bugs.bug_list import Bug, Reduction, ranked_bugs
+from raftstorm.results.bugs.finished_run import FinishedRun
+from raftstorm.results.bugs.occurrences import occurrences_in
 
 
 class RealStrategy:
@@ -46,7 +47,7 @@ class RealStrategy:
     def __init__(
         self,
         space: SearchSpace,
-        finished: Iterable[TrialOutcome],
+        finished: Iterable[FinishedRun],
         time_left_s: Callable[[], float] = lambda: inf,
         reductions: Sequence[Reduction] = (),
         reducer: Reducer | None = None,
@@ -58,38 +59,38 @@ class RealStrategy:
         self._reductions = reductions
         self._reducer = reducer
         self._outcomes = list(finished)
-        self._running: dict[int, RealTrial] = {}
-        self._runner: SearchTrials | None = None
+        self._running: dict[int, SearchTask] = {}
+        self._runner: SearchRunner | None = None
         self._has_started = False
-        self._is_out_of_runs = False  # whether `_trials` last ended for lack of time or of seeds
+        self._is_out_of_runs = False  # whether `_tasks` last ended for lack of time or of seeds
 
     def run(
         self,
-        runner: SearchTrials,
+        runner: SearchRunner,
         runs: Iterable[tuple[int, int]],
         should_stop: Callable[[], bool],
         tick: Callable[[], object],
-    ) -> Iterator[tuple[RealTrial, TrialOutcome]]:
-        """Runs a trial for each pair of a run number and a seed, until `should_stop` returns True or the time is up."""
+    ) -> Iterator[tuple[ClusterTask, FinishedRun]]:
+        """Runs a run for each pair of a run number and a seed, until `should_stop` returns True or the time is up."""
         runs, self._runner = iter(runs), runner
         while True:
-            for trial, outcome in runner.run(self._trials(runs, should_stop), tick):
+            for task, outcome in runner.run(self._tasks(runs, should_stop), tick):
                 self._outcomes.append(outcome)
-                del self._running[trial.number]
-                yield trial, outcome
+                del self._running[task.number]
+                yield task, outcome
             due = self._due_reduction()
             if self._reducer is None or (should_stop() and not (due and due.is_scenario)):
                 return
             if due:
                 unused_numbers = (number for number, _ in runs)
-                for trial, outcome in self._reducer.reduce(due, self._outcomes, self._overhead_s(), unused_numbers):
+                for task, outcome in self._reducer.reduce(due, self._outcomes, self._overhead_s(), unused_numbers):
                     self._outcomes.append(outcome)
-                    yield trial, outcome
+                    yield task, outcome
             elif self._is_out_of_runs:  # otherwise the runs paused for a reduction that is no longer due
                 return
 
-    def _trials(self, runs: Iterator[tuple[int, int]], should_stop: Callable[[], bool]) -> Iterator[RealTrial]:
-        """Yields new trials until a reduction is due, or no further run is possible."""
+    def _tasks(self, runs: Iterator[tuple[int, int]], should_stop: Callable[[], bool]) -> Iterator[SearchTask]:
+        """Yields new runs until a reduction is due, or no further run is possible."""
         self._is_out_of_runs = False
         while not should_stop():
             if self._due_reduction():
@@ -97,7 +98,7 @@ class RealStrategy:
             number_and_seed = next(runs, None) if self._has_time() else None
             if number_and_seed is None:
                 break
-            yield self.trial(*number_and_seed)
+            yield self.task(*number_and_seed)
         self._is_out_of_runs = True
 
     def _due_reduction(self) -> Due | None:
@@ -115,18 +116,20 @@ class RealStrategy:
 
     def _overhead_s(self) -> float:
         """Returns the upper quartile of the time that runs have spent outside their main phase."""
-        overheads_s = sorted(run.wall_s - run.reach.seconds for run in self._outcomes if run.reach and run.wall_s)
+        overheads_s = sorted(
+            run.seconds - run.main_phase.seconds for run in self._outcomes if run.main_phase and run.seconds
+        )
         return overheads_s[len(overheads_s) * 3 // 4] if overheads_s else 0.0
 
-    def trial(self, number: int, seed: int) -> RealTrial:
+    def task(self, number: int, seed: int) -> SearchTask:
         """Plans a run, and counts it as running."""
         next_run = self._next_run(number)
-        trial = plan_scenario_run(self._space, number, seed, *self._state())
-        self._running[number] = trial or replace(next_run.plan(seed, self._discovered_services()), number=number)
+        task = plan_scenario_run(self._space, number, seed, *self._state())
+        self._running[number] = task or replace(next_run.plan(seed, self._discovered_services()), number=number)
         self._has_started = True
         return self._running[number]
 
-    def _state(self) -> tuple[Sequence[TrialOutcome], Sequence[RealTrial], Budget]:
+    def _state(self) -> tuple[Sequence[FinishedRun], Sequence[SearchTask], Budget]:
         """Returns the finished runs, those in progress, and the time."""
         jobs = self._runner.jobs if self._runner and self._space.scenarios else 1
         left_s = self._time_left_s()
@@ -138,7 +141,7 @@ class RealStrategy:
         if services and list(services) != list(self._space.plan.experiment.services):  # they were guessed wrongly
             space, _ = read_space({**self._space.options, "services": services})
             self._space = replace(space, scenarios=space.scenarios and self._space.scenarios)
-        is_first_running = any(trial.is_first for trial in self._running.values())
+        is_first_running = any(task.is_first for task in self._running.values())
         early = self._runner.early_outcome if self._runner and is_first_running else None
         # The other runs are planned as if there were no scenarios, since their numbers choose their settings.
         finished = [*filterfalse(plays_scenarios, self._outcomes)]
@@ -165,9 +168,9 @@ class RealStrategy:
         return ()
 
 
-def avoided_by(outcomes: Sequence[TrialOutcome], reductions: Sequence[Reduction], space: SearchSpace) -> list[str]:
+def avoided_by(outcomes: Sequence[FinishedRun], reductions: Sequence[Reduction], space: SearchSpace) -> list[str]:
     """Returns the labels (avoidance.py) of the episodes and workloads that later runs should leave out."""
-    bugs = list_bugs(outcomes, reductions)
+    bugs = ranked_bugs(outcomes, reductions)
     expected = list(occurrences_in(outcomes, expected=True))
     for pattern in space.plan.experiment.expected:  # each `--expected` pattern counts as one more bug
         covered = [occurrence for occurrence in expected if occurrence.failure.pattern == pattern]

@@ -1,6 +1,6 @@
 """Reports what a search of real nodes has reached, and warns of what it has not tested.
 
-Everything here is derived from the `Reach` of each run (reach.py), for the terminal, the search's page and `--json`.
+Everything here is derived from the `MainPhase` of each run, for the terminal, the search's page and `--json`.
 """
 
 from __future__ import annotations
@@ -17,10 +17,10 @@ from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.raft.scenario_log import tally
 from raftstorm.harness.episodes.space import SearchSpace
 from raftstorm.harness.search.real.items import count_situations, listed_events, without_unsynced
+from raftstorm.harness.search.real.log_events import LOG, STATUS_EVENTS, crash_point_in
 from raftstorm.harness.search.real.timing import calibration_failure, observed
-from raftstorm.harness.trials.log_events import LOG, STATUS_EVENTS, crash_point_in
-from raftstorm.harness.trials.reach import MOSTLY_STALLED, Reach
-from raftstorm.harness.trials.trial import TrialOutcome
+from raftstorm.results.bugs.finished_run import FinishedRun
+from raftstorm.results.bugs.main_phase import MOSTLY_STALLED, MainPhase
 
 SNAPSHOT: Final = "snapshot"
 _SNAPSHOT_WORDS: Final = re.compile(r"(?<!no )snap ?shot(?! isolation)|state transfer|full (re)?sync", re.IGNORECASE)
@@ -88,11 +88,11 @@ class Reached:
         return ", ".join(f"{tried} of {total} {what}" for what, (tried, total) in figures.items() if total)
 
 
-def _measured(outcomes: Sequence[TrialOutcome]) -> list[Reach]:
-    return [outcome.reach for outcome in outcomes if outcome.reach]
+def _measured(outcomes: Sequence[FinishedRun]) -> list[MainPhase]:
+    return [outcome.main_phase for outcome in outcomes if outcome.main_phase]
 
 
-def _fired_actions(runs: Sequence[Reach]) -> dict[str, Counter[str]]:
+def _fired_actions(runs: Sequence[MainPhase]) -> dict[str, Counter[str]]:
     """Returns how often a trigger performed each action at each event, both in alphabetical order."""
     fired: dict[str, Counter[str]] = {}
     for event, action in sorted(pair for run in runs for pair in run.interrupted):
@@ -100,7 +100,7 @@ def _fired_actions(runs: Sequence[Reach]) -> dict[str, Counter[str]]:
     return fired
 
 
-def add_up(outcomes: Sequence[TrialOutcome]) -> Reached:
+def add_up(outcomes: Sequence[FinishedRun]) -> Reached:
     runs = _measured(outcomes)
     seconds = sum(run.seconds for run in runs)
     fired = _fired_actions(runs)
@@ -124,7 +124,7 @@ def add_up(outcomes: Sequence[TrialOutcome]) -> Reached:
     )
 
 
-def _family_totals(runs: Sequence[Reach]) -> dict[str, FamilyTotal]:
+def _family_totals(runs: Sequence[MainPhase]) -> dict[str, FamilyTotal]:
     totals = {family: FamilyTotal() for run in runs for family in run.families}
     for run in runs:
         for played in run.episodes:
@@ -136,13 +136,13 @@ def _family_totals(runs: Sequence[Reach]) -> dict[str, FamilyTotal]:
     return dict(sorted(totals.items()))
 
 
-def item_rows(outcomes: Sequence[TrialOutcome]) -> list[ItemRow]:
+def item_rows(outcomes: Sequence[FinishedRun]) -> list[ItemRow]:
     """Returns a row for each event that items.py lists, that a trigger has waited for, or at which one has fired."""
     runs = observed(outcomes)
     situations = {event: max(counts, key=counts.__getitem__) for event, counts in count_situations(runs).items()}
-    armed = sorted({pair for run in runs for pair in run.reach.armed})
+    armed = sorted({pair for run in runs for pair in run.main_phase.armed})
     fired: dict[str, Counter[str]] = defaultdict(Counter)
-    for raw_event, actions in _fired_actions([run.reach for run in runs]).items():
+    for raw_event, actions in _fired_actions([run.main_phase for run in runs]).items():
         for event in listed_events(raw_event):
             fired[event].update(actions)
     events = {*situations, *(event for event, _ in armed), *map(without_unsynced, fired)}
@@ -161,7 +161,7 @@ def _table_order(event: str) -> tuple[int, str]:
     return (1 if point.unsynced else 0), event
 
 
-def avoided_in(outcomes: Sequence[TrialOutcome]) -> list[str]:
+def avoided_in(outcomes: Sequence[FinishedRun]) -> list[str]:
     """Returns a phrase for each label that runs have avoided, with the number of those runs."""
     counts = Counter(label for run in _measured(outcomes) for label in run.avoided)
     return [f"{label} (in {count} of {plural(len(outcomes), 'run')})" for label, count in counts.most_common()]
@@ -173,7 +173,7 @@ def _topic(event: str) -> str:
     return SNAPSHOT if _SNAPSHOT_WORDS.search(event) else "other"
 
 
-def version_notice(outcomes: Sequence[TrialOutcome]) -> str | None:
+def version_notice(outcomes: Sequence[FinishedRun]) -> str | None:
     """Says that the latest build logs events that no earlier one did, which the search then tries first."""
     runs = _measured(outcomes)
     older_runs = [run for run in runs if run.build != runs[-1].build]
@@ -184,28 +184,28 @@ def version_notice(outcomes: Sequence[TrialOutcome]) -> str | None:
     return f"this version has shown {plural(len(new_events), 'event')} that the runs of earlier versions did not"
 
 
-def describe_run(outcome: TrialOutcome) -> str:
+def describe_run(outcome: FinishedRun) -> str:
     """Returns two lines: what the run tried, and what came of it."""
     if outcome.scenarios:
         return f"run {outcome.number}: scenarios\n  {_describe_verdict(outcome)}; {tally(outcome.scenarios)}"
     faults = plural(sum(outcome.faults.values()), "fault") if outcome.faults else "no faults"
     tried = ["+".join(outcome.choices["workload"]), faults, *outcome.choices["param"]]
-    if outcome.reach and outcome.reach.background:
-        tried.append(outcome.reach.background)
-    facts = f"; {', '.join(add_up([outcome]).facts())}" if outcome.reach else ""
+    if outcome.main_phase and outcome.main_phase.background:
+        tried.append(outcome.main_phase.background)
+    facts = f"; {', '.join(add_up([outcome]).facts())}" if outcome.main_phase else ""
     return f"run {outcome.number}: {', '.join(tried)}\n  {_describe_verdict(outcome)}{facts}"
 
 
-def _describe_verdict(outcome: TrialOutcome) -> str:
+def _describe_verdict(outcome: FinishedRun) -> str:
     if outcome.shortfalls:
         return f"no anomaly, but too few of: {', '.join(outcome.shortfalls)}"
-    if outcome.findings:
+    if outcome.unexpected:
         return outcome.verdict.value
-    verdict = "expected failure" if outcome.expected else outcome.verdict.value
+    verdict = "expected failure" if outcome.covered else outcome.verdict.value
     return f"{verdict} ({outcome.reasons[0]})" if outcome.reasons else verdict
 
 
-def warnings(outcomes: Sequence[TrialOutcome], space: SearchSpace) -> Iterator[str]:
+def warnings(outcomes: Sequence[FinishedRun], space: SearchSpace) -> Iterator[str]:
     """Yields what a search without a failure has not tested, each with its remedy."""
     runs = _measured(outcomes)
     reached = add_up(outcomes)
@@ -243,12 +243,12 @@ def warnings(outcomes: Sequence[TrialOutcome], space: SearchSpace) -> Iterator[s
     yield from _untried(outcomes, space)
 
 
-def _untried(outcomes: Sequence[TrialOutcome], space: SearchSpace) -> Iterator[str]:
+def _untried(outcomes: Sequence[FinishedRun], space: SearchSpace) -> Iterator[str]:
     tried = {name for outcome in outcomes for name in outcome.choices["workload"]}
     if untried := [name for name in space.workloads if name not in tried]:
         yield f"these workloads were not tried: {', '.join(untried)}. Resume the search, or name them with --workload."
     effective = {kind for outcome in outcomes for kind in outcome.faults}
-    impossible = (each for outcome in outcomes if outcome.reach for each in outcome.reach.impossible)
+    impossible = (each for outcome in outcomes if outcome.main_phase for each in outcome.main_phase.impossible)
     if unsupported := {each.kind for each in impossible if each.obstacle is Obstacle.UNSUPPORTED} - effective:
         yield f"the system does not support these faults: {', '.join(sorted(unsupported))}."
     if missed := [name for name in space.kinds if name not in effective | unsupported]:

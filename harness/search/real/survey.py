@@ -14,10 +14,11 @@ from typing import Final, NamedTuple
 from raftstorm.checkers.cluster.roles import Has
 from raftstorm.harness.episodes.context import RunContext, exact, outage, single_fault
 from raftstorm.harness.episodes.space import NO_ROLE, role_of_variant
-from raftstorm.harness.episodes.table import Cell, Row
+from raftstorm.harness.episodes.table import Row
 from raftstorm.harness.nemesis.commands import Heal, Inject
 from raftstorm.harness.nemesis.program import Sleep, Steps, Until
 from raftstorm.harness.nemesis.targets import ALL
+from raftstorm.results.bugs.main_phase import Cell
 from raftstorm.results.views.survey_table import ALL_NODES, ONE_NODE, THE_LEADER
 
 FAMILY: Final = "plain fault"

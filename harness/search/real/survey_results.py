@@ -9,12 +9,12 @@ from statistics import fmean
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.harness.episodes.table import SLOW_FAILOVER, Cell
+from raftstorm.harness.episodes.table import SLOW_FAILOVER
 from raftstorm.harness.search.bug_entries import numbered_bugs
-from raftstorm.harness.search.bugs import Bug
 from raftstorm.harness.search.search_store import SearchStore
-from raftstorm.harness.trials.reach import Played
-from raftstorm.harness.trials.trial import TrialOutcome
+from raftstorm.results.bugs.bug_list import Bug
+from raftstorm.results.bugs.finished_run import FinishedRun
+from raftstorm.results.bugs.main_phase import Cell, Played
 from raftstorm.results.views.survey_table import THE_LEADER, CellResult, FailureReference, SurveyTable
 
 MAX_ATTEMPTS: Final = 2
@@ -23,28 +23,28 @@ USUAL_EPISODE_S: Final = 5.0
 
 
 class _Attempt(NamedTuple):
-    run: TrialOutcome
+    run: FinishedRun
     position: int
     played: Played
     target: str
 
     @property
     def has_failed(self) -> bool:
-        findings = (*self.run.findings, *self.run.expected)
+        findings = self.run.failures
         return any(finding.episode == self.position for finding in findings)
 
     @property
     def has_passed(self) -> bool:
-        return (self.run.verdict is Verdict.VALID or bool(self.run.shortfalls)) and not self.run.expected
+        return (self.run.verdict is Verdict.VALID or bool(self.run.shortfalls)) and not self.run.covered
 
 
 class SurveyResults:
-    def __init__(self, outcomes: Iterable[TrialOutcome]) -> None:
-        self._runs = [(run, run.reach) for run in outcomes if run.reach and run.reach.cells]
+    def __init__(self, outcomes: Iterable[FinishedRun]) -> None:
+        self._runs = [(run, run.main_phase) for run in outcomes if run.main_phase and run.main_phase.cells]
         self._attempts: defaultdict[object, list[_Attempt]] = defaultdict(list)
-        for run, reach in self._runs:
-            for position, played in enumerate(reach.episodes):
-                for cell in reach.cells:
+        for run, main_phase in self._runs:
+            for position, played in enumerate(main_phase.episodes):
+                for cell in main_phase.cells:
                     if cell.episode == played.name:
                         self._attempts[cell.key].append(_Attempt(run, position, played, cell.target))
 
@@ -59,8 +59,8 @@ class SurveyResults:
 
     def waits_for_fixed_leaders(self) -> dict[str, float]:
         """Returns the roles that have never stored a write without their leader, with the longest wait for one."""
-        played = [episode for _, reach in self._runs for episode in reach.episodes]
-        cells = {cell for _, reach in self._runs for cell in reach.cells if cell.target == THE_LEADER}
+        played = [episode for _, main_phase in self._runs for episode in main_phase.episodes]
+        cells = {cell for _, main_phase in self._runs for cell in main_phase.cells if cell.target == THE_LEADER}
         waits_s = {}
         for role in {cell.role for cell in cells}:
             names = {f"{SLOW_FAILOVER} ({role})", *(cell.episode for cell in cells if cell.role == role)}
@@ -82,7 +82,7 @@ class SurveyResults:
 
     def _time_for(self, episodes: int) -> int:
         lengths_s = [attempt.played.seconds for attempts in self._attempts.values() for attempt in attempts]
-        overhead_s = fmean(max(0.0, run.wall_s - reach.seconds) for run, reach in self._runs)
+        overhead_s = fmean(max(0.0, run.seconds - main_phase.seconds) for run, main_phase in self._runs)
         return ceil(episodes * fmean(lengths_s or [USUAL_EPISODE_S]) + overhead_s)
 
     def _result(self, cell: Cell, bugs: Mapping[int, Bug]) -> CellResult:
@@ -92,7 +92,7 @@ class SurveyResults:
         )
         result.failures = list(_failures_after(attempts, bugs))
         result.is_expected = not result.failures and any(
-            attempt.has_failed and attempt.run.expected for attempt in attempts
+            attempt.has_failed and attempt.run.covered for attempt in attempts
         )
         result.had_no_effect = bool(attempts) and not any(attempt.played.complete for attempt in attempts)
         for attempt in sorted(attempts, key=lambda attempt: not attempt.has_passed):
@@ -113,8 +113,8 @@ def _failures_after(attempts: Sequence[_Attempt], bugs: Mapping[int, Bug]) -> It
             yield FailureReference(number, has_other_suspects=not any(each.has_one_suspect for each in suspects))
 
 
-def survey_table(store: SearchStore, outcomes: Sequence[TrialOutcome]) -> SurveyTable | None:
+def survey_table(store: SearchStore, outcomes: Sequence[FinishedRun]) -> SurveyTable | None:
     """Returns None for a search without a survey, such as one without faults or in the simulator."""
-    if not any(run.reach and run.reach.cells for run in outcomes):
+    if not any(run.main_phase and run.main_phase.cells for run in outcomes):
         return None
     return SurveyResults(outcomes).table(numbered_bugs(outcomes, list(store.reductions.read())))

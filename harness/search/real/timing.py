@@ -22,8 +22,8 @@ from raftstorm.harness.episodes.timing import (
     timeout_for,
 )
 from raftstorm.harness.options.plugin_selection import NONE
-from raftstorm.harness.trials.reach import Reach
-from raftstorm.harness.trials.trial import TrialOutcome
+from raftstorm.results.bugs.finished_run import FinishedRun
+from raftstorm.results.bugs.main_phase import MainPhase
 
 UNMEASURED_FACTOR: Final = 2
 """Settings that no run has measured are assumed to fail over this many times as slowly as the usual ones."""
@@ -34,7 +34,7 @@ class Observed(NamedTuple):
     """A finished run, with the names of the parameters that it changed and the kinds of fault that took effect."""
 
     changed: frozenset[str]
-    reach: Reach
+    main_phase: MainPhase
     kinds: Collection[str] = ()
 
 
@@ -48,11 +48,11 @@ def has_cold_data(choices: Mapping[str, Any]) -> bool:
     return COLD_DATA in choices.get("load-shape", ())
 
 
-def observed(outcomes: Iterable[TrialOutcome]) -> list[Observed]:
+def observed(outcomes: Iterable[FinishedRun]) -> list[Observed]:
     return [
-        Observed(setting_names(run.choices.get("param", ())), run.reach, run.faults)
+        Observed(setting_names(run.choices.get("param", ())), run.main_phase, run.faults)
         for run in outcomes
-        if run.reach and not (is_contention(run.choices) or has_cold_data(run.choices))
+        if run.main_phase and not (is_contention(run.choices) or has_cold_data(run.choices))
     ]
 
 
@@ -62,8 +62,8 @@ def setting_names(settings: Iterable[str]) -> frozenset[str]:
 
 def calibration_s(runs: Sequence[Observed]) -> float | None:
     """Returns how long the next run should wait for a failover, or None if the search is calibrated."""
-    has_measured_failover = any(run.reach.failovers_s for run in runs)
-    has_nothing_to_measure = any(not run.reach.unanswered_s for run in runs)  # no leader was ever away in that run
+    has_measured_failover = any(run.main_phase.failovers_s for run in runs)
+    has_nothing_to_measure = any(not run.main_phase.unanswered_s for run in runs)  # no leader was ever away in that run
     if has_measured_failover or has_nothing_to_measure or len(runs) >= len(CALIBRATION_S):
         return None
     return CALIBRATION_S[len(runs)]
@@ -72,9 +72,9 @@ def calibration_s(runs: Sequence[Observed]) -> float | None:
 def calibration_failure(runs: Sequence[Observed]) -> str | None:
     """Says that the search works with an assumed failover time, if it does."""
     is_still_calibrating = calibration_s(runs) is not None
-    if is_still_calibrating or any(run.reach.failovers_s for run in runs):
+    if is_still_calibrating or any(run.main_phase.failovers_s for run in runs):
         return None
-    waits_s = [seconds for run in runs for seconds in run.reach.unanswered_s]
+    waits_s = [seconds for run in runs for seconds in run.main_phase.unanswered_s]
     if not waits_s:  # no leader was ever away
         return None
     return (
@@ -85,8 +85,8 @@ def calibration_failure(runs: Sequence[Observed]) -> str | None:
 
 def estimate_timing(runs: Sequence[Observed], changed: Collection[str]) -> Timing:
     """Returns the timing for a run that changes these parameters, preferably from runs that changed the same ones."""
-    all_runs = [run.reach for run in runs]
-    with_same_settings = [run.reach for run in runs if run.changed == changed and run.reach.failovers_s]
+    all_runs = [run.main_phase for run in runs]
+    with_same_settings = [run.main_phase for run in runs if run.changed == changed and run.main_phase.failovers_s]
     recent = (with_same_settings or all_runs)[-RECENT_RUNS:]
     measured_s = [seconds for run in recent for seconds in run.failovers_s]
     failover_s = max(MIN_FAILOVER_S, median_high(measured_s)) if measured_s else DEFAULT_FAILOVER_S
@@ -109,6 +109,6 @@ def estimate_timing(runs: Sequence[Observed], changed: Collection[str]) -> Timin
     )
 
 
-def _saturated(runs: Iterable[Reach]) -> list[Reach]:
+def _saturated(runs: Iterable[MainPhase]) -> list[MainPhase]:
     """Returns the runs under full load on fast links. Only those show how much the cluster can serve."""
     return [run for run in runs if not run.background]

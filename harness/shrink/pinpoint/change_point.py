@@ -15,7 +15,7 @@ from math import ceil, comb, log2
 from typing import Final
 
 from raftstorm.checkers.units import NS
-from raftstorm.results.nightly.journal_entry import is_conclusive
+from raftstorm.results.bugs.finished_run import is_conclusive
 from raftstorm.results.storage.failure_curve import Point, Rise
 
 TRIES: Final = 30

@@ -1,4 +1,4 @@
-"""A candidate for shrinking a run on real nodes, the ways to derive one from another, and the schedule of its trials.
+"""A candidate for shrinking a run on real nodes, the ways to derive one from another, and the schedule of its attempts.
 
 A candidate's script is either some of the recorded episodes, or a part of the recorded timeline (recording.py).
 """
@@ -167,14 +167,14 @@ def _with_faults_scaled(candidate: Candidate, factor: float, recording: Recordin
 
 @dataclass(frozen=True)
 class Schedule:
-    """What a trial runs."""
+    """What an attempt runs."""
 
     script: Script
     time_limit_s: float
     """For a script of episodes, this is an estimate that includes their waits."""
     final_restart: bool
     removed: frozenset[Setting] = frozenset()
-    """The recorded settings that the trial does without."""
+    """The recorded settings that the attempt does without."""
     varied: tuple[tuple[str, float], ...] = ()
     forms: tuple[str, ...] = ()
     """The entries of `--forms`, if the client has forms."""
@@ -189,7 +189,7 @@ class Schedule:
         restart = {"final-restart": self.final_restart, "final-power-loss": self.final_power_loss}
         if self.scenarios:
             return {"scenario": list(self.scenarios), **restart}
-        # In a failed cluster, every wait of every episode may time out, and a trial should not sit through them all.
+        # In a failed cluster, every wait of every episode may time out, and an attempt should not sit through them all.
         limit_s = time_limit_for(self.script, self.time_limit_s)
         if self.script.episodes:
             limit_s = 2 * self.time_limit_s + TIMEOUT_S
@@ -218,7 +218,7 @@ class Schedule:
             parts = [f"a script of {plural(len(self.script.operations), 'operation')}"]
             parts += [f"then a {fault.kind} fault" for fault in self.script.faults]
         if self.scenarios:
-            # Only a failure after the scenarios keeps the final restart, and no trial does without them.
+            # Only a failure after the scenarios keeps the final restart, and no attempt does without them.
             doubt = ", which passes and may not be needed" if self.final_restart else ""
             parts = [f"the scenario {', then '.join(self.scenarios)}{doubt}"]
         if self.final_restart:

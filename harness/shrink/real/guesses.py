@@ -30,17 +30,17 @@ GUESS_ROUNDS: Final = 3
 """How often the guesses are tried before the shrinker gives up."""
 
 
-def list_guesses(recording: Recording, trial_s: float) -> list[Candidate]:
-    """The first guesses of episodes repeat them for about `trial_s`. Each further round doubles that."""
+def list_guesses(recording: Recording, attempt_s: float) -> list[Candidate]:
+    """The first guesses of episodes repeat them for about `attempt_s`. Each further round doubles that."""
     if recording.episodes.steps:
-        return list(_episode_guesses(recording, trial_s))
+        return list(_episode_guesses(recording, attempt_s))
     return list(dict.fromkeys(_timeline_guesses(recording))) * GUESS_ROUNDS
 
 
 # Guesses from episodes. They grow, because one episode may prepare the failure in another.
 
 
-def _episode_guesses(recording: Recording, trial_s: float) -> Iterator[Candidate]:
+def _episode_guesses(recording: Recording, attempt_s: float) -> Iterator[Candidate]:
     whole = whole_run(recording)
     backgrounds = frozenset(fault.id for fault in backgrounds_of(whole.script))
     suspects = [part for part in recording.suspect_parts(whole.script) if not part <= backgrounds]
@@ -49,22 +49,22 @@ def _episode_guesses(recording: Recording, trial_s: float) -> Iterator[Candidate
         return filling(with_faults(whole, frozenset().union(*parts), recording), seconds)
 
     if deciding := recording.deciding_episodes():
-        yield replace(played_for(trial_s, *map(ids_of, deciding[:2])), final_restart=False)
+        yield replace(played_for(attempt_s, *map(ids_of, deciding[:2])), final_restart=False)
     if not recording.needs_faults:
         yield without_faults(recording)
     varied = []
     if alone := _related_fault_alone(recording, suspects[0]):
         # Starting a cluster costs more than repeating a fault. The repetitions that are not needed are cut later.
         varied = [
-            replace(each, repeats=ceil(trial_s / schedule_of(each, recording).time_limit_s))
+            replace(each, repeats=ceil(attempt_s / schedule_of(each, recording).time_limit_s))
             for each in variations(alone, recording)
         ]
         yield alone
         yield from varied[:1]
-    if backgrounds:  # if the likeliest episode fails without them, no later trials are needed to remove them
-        yield played_for(trial_s, suspects[0])
+    if backgrounds:  # if the likeliest episode fails without them, no later attempts are needed to remove them
+        yield played_for(attempt_s, suspects[0])
     for round_number in range(GUESS_ROUNDS):
-        seconds = trial_s * 2**round_number
+        seconds = attempt_s * 2**round_number
         likeliest = played_for(seconds, suspects[0], backgrounds)
         for substitute in recording.substitute_episodes():
             yield filling(_playing(likeliest, substitute), seconds)

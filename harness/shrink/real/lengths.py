@@ -34,11 +34,11 @@ AMPLE_FAULT_S: Final = 5.0
 """A fault that was barely long enough in the recording is extended to this duration, or by `AMPLE_STRETCH`."""
 AMPLE_STRETCH: Final = 1.5
 MIN_SAVING: Final = 0.15
-"""A shorter candidate is only worth its trials if it saves this share of the time, and at least a second."""
+"""A shorter candidate is only worth its attempts if it saves this share of the time, and at least a second."""
 
 
 def filling(candidate: Candidate, seconds: float) -> Candidate:
-    """Repeats a candidate's episodes for about this long. A trial plays at least REPEATS episodes."""
+    """Repeats a candidate's episodes for about this long. An attempt plays at least REPEATS episodes."""
     lengths_s = [episode.took_s for episode in candidate.script.episodes]
     min_repeats = ceil(REPEATS / len(lengths_s))
     return replace(candidate, repeats=max(min_repeats, round(seconds / sum(lengths_s))))
@@ -59,7 +59,7 @@ def with_ample_time(candidate: Candidate, recording: Recording) -> Candidate:
     return longer if schedule_of(longer, recording).time_limit_s <= recording.length_s else candidate
 
 
-def with_parts(candidate: Candidate, parts: Sequence[Part], attempt: int, recording: Recording) -> Candidate | None:
+def with_parts(candidate: Candidate, parts: Sequence[Part], turn: int, recording: Recording) -> Candidate | None:
     """Returns a candidate with only these parts, or None if they cannot show the failure by themselves."""
     ids = frozenset().union(*parts)
     fewer = with_faults(candidate, ids, recording)
@@ -67,12 +67,12 @@ def with_parts(candidate: Candidate, parts: Sequence[Part], attempt: int, record
         if not fewer.script.episodes:
             return None
         seconds = schedule_of(candidate, recording).time_limit_s
-        return filling(fewer, seconds * REPEATS if attempt else seconds)  # it may have been lucky to fail so soon
+        return filling(fewer, seconds * REPEATS if turn else seconds)  # it may have been lucky to fail so soon
     if recording.with_prerequisites(ids) != ids:
         return None
     if recording.needs_faults and not ids and not candidate.final_restart:
         return None
-    gap_s = min(candidate.gap_s, WIDE_GAP_S) if attempt == 0 else candidate.gap_s  # removing a fault joins two gaps
+    gap_s = min(candidate.gap_s, WIDE_GAP_S) if turn == 0 else candidate.gap_s  # removing a fault joins two gaps
     return rescaled(fewer, gap_s=gap_s)
 
 

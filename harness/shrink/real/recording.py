@@ -51,7 +51,7 @@ from raftstorm.harness.shrink.real.pinning import pinned_steps
 from raftstorm.harness.shrink.real.recorded_faults import Timeline, read_timeline
 from raftstorm.harness.shrink.real.request_guesses import Surroundings
 from raftstorm.harness.shrink.real.settings import Setting, settings_of
-from raftstorm.harness.shrink.replay.confirmation import stored_baseline
+from raftstorm.harness.shrink.replay.baselines import stored_baseline
 from raftstorm.harness.shrink.replay.recorded_timing import fault_period
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.preceding_faults import ON_DISK, with_circumstances
@@ -60,7 +60,7 @@ from raftstorm.results.analysis.likeness import (
     Repeats,
     is_same,
 )
-from raftstorm.results.analysis.same_failure import sightings_by_failure, sightings_in
+from raftstorm.results.analysis.same_failure import observations_by_failure, observations_in
 from raftstorm.results.analysis.sent_requests import REQUESTS
 from raftstorm.results.analysis.triggers import CANDIDATES, CLASSES, FAILED_BY, NO_FAULT
 from raftstorm.results.storage.store import RunFolder
@@ -97,13 +97,13 @@ class Recording:
     """For a trigger that the cause blames, details with which it fires at the same crash point (pinning.py)."""
     settings: Sequence[Setting] = ()
     variable: Mapping[str, float] = field(default_factory=dict)
-    """The recorded client timeout and request rate, as far as trials may change them."""
+    """The recorded client timeout and request rate, as far as attempts may change them."""
     episodes: Script = field(default_factory=Script)
     """Its program, if it is to be shrunk by episodes rather than by faults."""
     effects: Mapping[str, Effects] = field(default_factory=dict)
     """The effects of each kind of fault in the run."""
     harsher_crashes: Mapping[str, str] = field(default_factory=dict)
-    """For some kinds of fault, a variant that a trial may use even if the run did not."""
+    """For some kinds of fault, a variant that an attempt may use even if the run did not."""
     needs_faults: bool = False
     """True if the failure came after a fault."""
     classes: tuple[str, ...] = ()
@@ -115,15 +115,15 @@ class Recording:
     failed_s: float = inf
     """When the failure first showed."""
     forms: tuple[str, ...] = ()
-    """The client's forms that trials may use, beside the plain ones."""
+    """The client's forms that attempts may use, beside the plain ones."""
     suspect_forms: tuple[str, ...] = ()
-    """Those that trials use at first."""
+    """Those that attempts use at first."""
     forms_option: Sequence[str] = ()
     plan: Plan | None = None
     anomalies: Sequence[Surroundings] = ()
     """Some anomalies of the failure, if the client has recorded their requests."""
     scenarios: Sequence[Play] = ()
-    """If it reached a Raft scenario, those up to the failure. Trials then play scenarios, and not their faults."""
+    """If it reached a Raft scenario, those up to the failure. Attempts then play scenarios, and not their faults."""
 
     @property
     def other_workloads(self) -> frozenset[Setting]:
@@ -223,17 +223,17 @@ def main_failure(folder: RunFolder, forms: Sequence[str] = ()) -> ObservedFailur
 
     It prefers one that used no other forms than these."""
 
-    def is_left_out(sighting: ObservedFailure) -> bool:
-        return bool(forms) and not {*sighting.forms} <= {*forms}
+    def is_left_out(observation: ObservedFailure) -> bool:
+        return bool(forms) and not {*observation.forms} <= {*forms}
 
     verdict = folder.stored_verdict()
     if not verdict.verdict:
         raise BadInput(f"{folder.name} has no verdict: `raftstorm check` must find a failure before it can be shrunk.")
-    failures = [min(sightings, key=is_left_out) for sightings in sightings_by_failure(verdict)]
+    failures = [min(observations, key=is_left_out) for observations in observations_by_failure(verdict)]
     if verdict.verdict != Verdict.INVALID or not failures:
         raise BadInput(f"Only an invalid run can be shrunk, and {folder.name} is {plain(verdict.verdict, 20)}.")
     if baseline := stored_baseline(folder.run(), "run.json"):  # it has been shrunk before
-        return baseline.sighting
+        return baseline.observation
     return min(failures, key=lambda each: (is_left_out(each), bool(each.failure.pattern), each.is_vague))
 
 
@@ -295,7 +295,7 @@ def _with_requests(
 ) -> list[Surroundings]:
     faults = with_details(timeline.by_role, timeline.roles_without_leader).faults
     verdict, found = folder.stored_verdict(), list[Surroundings]()
-    shown = sightings_in(verdict)
+    shown = observations_in(verdict)
     alike = [
         each for each in shown if each.failure.symptom == target.failure.symptom and is_same(target, each, Repeats.TEST)
     ]
@@ -311,11 +311,11 @@ def _with_requests(
 
 
 def _possible_classes(folder: RunFolder, target: ObservedFailure) -> tuple[str, ...]:
-    """A trial must not swap the target for another failure of the run, which differs from it only by its class."""
+    """An attempt must not swap the target for another failure of the run, which differs from it only by its class."""
     any_class = msgspec.structs.replace(target, classes=())
     taken = {
         name
-        for each in sightings_in(folder.stored_verdict())
+        for each in observations_in(folder.stored_verdict())
         if is_same(any_class, each, Repeats.TEST)
         for name in each.classes
     }
@@ -326,7 +326,7 @@ def _possible_forms(folder: RunFolder, target: ObservedFailure) -> tuple[str, ..
     """Leaves out the forms of anomalies that share none with the target. They may have a bug that passes for it."""
     if (coverage := require_intact(folder.info()).forms) is None:
         return ()
-    others = [each.forms for each in sightings_in(folder.stored_verdict()) if is_same(target, each, Repeats.TEST)]
+    others = [each.forms for each in observations_in(folder.stored_verdict()) if is_same(target, each, Repeats.TEST)]
     left_out = {name for forms in others if target.forms and not {*forms} & {*target.forms} for name in forms}
     return tuple(
         name
@@ -341,7 +341,7 @@ def _read_failure(folder: RunFolder, target: ObservedFailure, evidence: Evidence
     if any(CANDIDATES not in anomaly.details for anomaly in verdict.anomalies):  # they were not recorded
         verdict = decode_verdict(with_circumstances(folder.verdict() or {}, evidence))
     alike = {
-        each: positions for each, positions in sightings_in(verdict).items() if is_same(target, each, Repeats.TEST)
+        each: positions for each, positions in observations_in(verdict).items() if is_same(target, each, Repeats.TEST)
     }
     anomaly_indexes = alike.get(target) or [position for positions in alike.values() for position in positions]
     details = [verdict.anomalies[index].details for index in anomaly_indexes]

@@ -1,4 +1,4 @@
-"""Reduces a failure to the few requests that show it. The workload's checkers judge every trial.
+"""Reduces a failure to the few requests that show it. The workload's checkers judge every attempt.
 
 It tries the guesses until one fails. Then it removes faults, operations, steps and forms, and lets operations run
 without interruption, for as long as any of that helps.
@@ -62,9 +62,9 @@ class RequestReducer:
             self._remove_interleaving()
 
     def needed_forms(self) -> tuple[str, ...]:
-        """A form is needed if more trials pass without it than luck explains, as for a fix. So the rate is measured.
+        """A form is needed if more attempts pass without it than luck explains, as for a fix. So the rate is measured.
 
-        Those trials have two orders, since a pass may also be due to the order."""
+        Those attempts have two orders, since a pass may also be due to the order."""
         needed = []
         for name in (names := forms_in(self.smallest)):
             failed = sum(self._fails(self.smallest, max(BLOCKED_S)) for _ in range(MEASURED_RUNS))

@@ -1,7 +1,7 @@
 """Searches for the smallest schedule that still fails on real nodes, and measures how often it does.
 
-A *candidate* is a part of the recorded run, and a *trial* is one run of a candidate. A candidate that fails is
-*accepted* as the smallest so far. One pass proves little, so candidates get several trials. If the client
+A *candidate* is a part of the recorded run, and an *attempt* is one run of a candidate. A candidate that fails is
+*accepted* as the smallest so far. One pass proves little, so candidates get several attempts. If the client
 records its requests, a script of a few of them is tried first (request_search.py). Otherwise the steps are:
 
 1. Reproduce: run without faults, then with those of the failure's interval, and then the run's own schedule up to the
@@ -10,8 +10,8 @@ records its requests, a script of a few of them is tried first (request_search.p
 2. Remove faults or episodes by delta debugging, and then each kind of fault within the episodes.
 3. Relax power failures, from losing all that POSIX allows to losing only what Linux's file systems can. Try a kill
    in place of a final power loss.
-4. Cut the schedule to the repetitions that its trials needed in order to fail, and shorten it further.
-5. Measure its failure rate in fresh trials, because the earlier steps favour candidates that were lucky. If the rate
+4. Cut the schedule to the repetitions that its attempts needed in order to fail, and shorten it further.
+5. Measure its failure rate in fresh attempts, because the earlier steps favour candidates that were lucky. If the rate
    is low, vary the timing and the load, and measure ever longer candidates. Below a half, first repeat the
    faults, and restore those that were removed last.
 6. Run without faults for long enough to show that the result needs its own, even if time is up.
@@ -36,9 +36,12 @@ import msgspec
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.shrinking import minimize
 from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.batch.cluster_runner import ClusterRunner
+from raftstorm.harness.batch.cluster_task import ClusterTask
 from raftstorm.harness.batch.progress import BatchProgress
 from raftstorm.harness.driver.load.turns import forms_in
 from raftstorm.harness.schedules.passes import relax_power
+from raftstorm.harness.shrink.real.attempt import PATIENT_ATTEMPTS, Attempt, Target, keep_as_test
 from raftstorm.harness.shrink.real.candidate import (
     MIN_LENGTH_S,
     Candidate,
@@ -54,27 +57,24 @@ from raftstorm.harness.shrink.real.candidate import (
 )
 from raftstorm.harness.shrink.real.candidate_runner import (
     MAX_CONSECUTIVE_ERRORS,
+    CandidateAttempt,
     CandidateRunner,
-    CandidateTrial,
 )
 from raftstorm.harness.shrink.real.guesses import is_pinned, list_guesses
 from raftstorm.harness.shrink.real.lengths import more_reliable, shorter, with_parts
 from raftstorm.harness.shrink.real.recording import Part, Recording
-from raftstorm.harness.shrink.real.request_trials import CALL_TIMEOUT_S, Reduced, reduce_requests
+from raftstorm.harness.shrink.real.request_replays import CALL_TIMEOUT_S, Reduced, reduce_requests
 from raftstorm.harness.shrink.real.settings import Setting, options_without
-from raftstorm.harness.shrink.real.trials import PATIENT_TRIALS, FinishedTrial, Target, keep_as_test
 from raftstorm.harness.shrink.replay.confirmation import MAX_CONTROL_RUNS
-from raftstorm.harness.trials.real_trial import RealTrial
-from raftstorm.harness.trials.real_trials import RealTrials
-from raftstorm.harness.trials.trial import TrialOutcome
 from raftstorm.results.analysis.cause.preceding_faults import ON_DISK
 from raftstorm.results.analysis.failure_signature import Harm, harm_of
 from raftstorm.results.analysis.rates import ENOUGH_FAILURES, Rate
 from raftstorm.results.analysis.transcript import Standalone
+from raftstorm.results.bugs.finished_run import FinishedRun
 from raftstorm.results.storage.store import RunFolder
 
-MAX_ATTEMPTS: Final = 4
-"""The most trials that a subset of the faults gets."""
+MAX_TURNS: Final = 4
+"""The most attempts that a subset of the faults gets."""
 CONFIRMATIONS: Final = 2
 """A shorter candidate must fail this many times in a row. A few seconds are not worth a less reliable test."""
 RELIABLE_SHARE: Final = 0.75
@@ -91,7 +91,7 @@ MAX_LUCK: Final = 1 / 8
 """A form or a fault counts as needed if the passes without it are less likely than this to be chance."""
 
 WATCHED_S: Final = 15.0
-"""A longer trial is checked while it runs, and ends once it has failed. In a shorter one, that saves nothing."""
+"""A longer attempt is checked while it runs, and ends once it has failed. In a shorter one, that saves nothing."""
 
 STRICT_ONLY: Final = "only with strict POSIX power failures: it passed with those of ext4 and XFS"
 INTERRUPTED: Final = "the search was interrupted"
@@ -103,16 +103,16 @@ class Shrunk(NamedTuple):
 
     schedule: Schedule
     rate: Rate
-    example: FinishedTrial
-    """A trial of the schedule that showed the failure."""
-    trials: Sequence[FinishedTrial]
-    """All trials of the schedule."""
+    example: Attempt
+    """An attempt of the schedule that showed the failure."""
+    attempts: Sequence[Attempt]
+    """All attempts of the schedule."""
     needs_strict_power: bool
     """True if the schedule has passed with power failures that lose only what ext4 or XFS can."""
     best_of: int = 1
     """One more than the number of other candidates that were measured and found unreliable."""
     needed_forms: tuple[str, ...] = ()
-    """The client's forms without each of which trials have passed."""
+    """The client's forms without each of which attempts have passed."""
     standalone: Standalone | None = None
     """Set if the schedule is a script of requests."""
     unconfirmed: bool = False
@@ -123,9 +123,9 @@ class Shrunk(NamedTuple):
         keep(best_of=self.best_of, forms=self.needed_forms, standalone=self.standalone, journal=journal)
 
 
-def _complexity(result: CandidateTrial) -> tuple[int, bool]:
-    """Fewer episodes are simpler, and then a trial without other failures, which would blur the result."""
-    return len(result.candidate.script.episodes), bool(result.trial.other_failures)
+def _complexity(result: CandidateAttempt) -> tuple[int, bool]:
+    """Fewer episodes are simpler, and then an attempt without other failures, which would blur the result."""
+    return len(result.candidate.script.episodes), bool(result.attempt.other_failures)
 
 
 def _extends(larger: Candidate, candidate: Candidate) -> bool:
@@ -136,78 +136,78 @@ def _extends(larger: Candidate, candidate: Candidate) -> bool:
 
 
 def _passes_needed(rate: Rate) -> int:
-    """Returns how many trials must pass without a part of a candidate with this rate, to show that it is needed."""
+    """Returns how many attempts must pass without a part of a candidate with this rate, to show that it is needed."""
     # The rule of succession, over the measured runs and the one that found the candidate.
     return floor(log(MAX_LUCK) / log(1 - (rate.failed + 2) / (rate.runs + 3)) + 1e-9) + 1
 
 
-def _could_show_any_failure(outcome: TrialOutcome) -> bool:
+def _could_show_any_failure(outcome: FinishedRun) -> bool:
     """A run that was down because of another bug has not passed. One with merely few operations has."""
-    was_down = any(harm_of(each.failure) is not Harm.WRONG_DATA for each in (*outcome.findings, *outcome.expected))
+    was_down = any(harm_of(each.failure) is not Harm.WRONG_DATA for each in outcome.failures)
     return not was_down and (outcome.verdict is not Verdict.UNKNOWN or bool(outcome.shortfalls))
 
 
-def _conclusive(trials: Iterable[FinishedTrial]) -> list[FinishedTrial]:
-    return [trial for trial in trials if trial.outcome.verdict is not Verdict.UNKNOWN]
+def _conclusive(attempts: Iterable[Attempt]) -> list[Attempt]:
+    return [attempt for attempt in attempts if attempt.outcome.verdict is not Verdict.UNKNOWN]
 
 
 @dataclass
 class RealShrinker:
-    """Shrinks one `recording`. Each trial is `template` with another schedule, and is kept in `folder` if it fails."""
+    """Shrinks one `recording`. An attempt is `template` with another schedule, and stays in `folder` if it fails."""
 
-    runner: RealTrials
-    template: RealTrial
+    runner: ClusterRunner
+    template: ClusterTask
     folder: Path
     recording: Recording
     target: Target
     progress: BatchProgress
     _: KW_ONLY
-    trial_s: float = 25.0
+    attempt_s: float = 25.0
     """The first guesses repeat their episodes for about this long."""
     short_enough_s: float = 0.0
-    """No trials are spent on shortening a candidate of this length."""
+    """No attempts are spent on shortening a candidate of this length."""
     measured_runs: int = 5
     removes_settings: bool = True
     is_patient: bool = True
-    """False if a scenario is given up unless its first trials show the failure."""
+    """False if a scenario is given up unless its first attempts show the failure."""
     overtime_s: float = inf
-    """How far the two trials on which a conclusion depends may exceed the time budget."""
+    """How far the two attempts on which a conclusion depends may exceed the time budget."""
     overheads_s: list[float] = field(default_factory=list)
-    """How much longer than its main phase each trial took."""
+    """How much longer than its main phase each attempt took."""
 
     def __post_init__(self) -> None:
         recording = self.recording
-        self._guesses = [] if recording.scenarios else list_guesses(recording, self.trial_s)
+        self._guesses = [] if recording.scenarios else list_guesses(recording, self.attempt_s)
         self._candidate_runner = CandidateRunner(
-            self.runner, self._plan_trial, recording, self.target, self.progress, self.measured_runs, self.overheads_s
+            self.runner, self._plan_task, recording, self.target, self.progress, self.measured_runs, self.overheads_s
         )
-        # The candidate runner fills in all trials, the latest consecutive errors, and each candidate's trials.
-        self.trials = self._candidate_runner.trials
+        # The candidate runner fills in all attempts, the latest consecutive errors, and each candidate's attempts.
+        self.attempts = self._candidate_runner.attempts
         self.errors = self._candidate_runner.errors
-        self._trials_of = self._candidate_runner.trials_of
+        self._attempts_of = self._candidate_runner.attempts_of
 
-        self._measurement_trials: dict[Candidate, list[FinishedTrial]] = defaultdict(list)
-        """The subset of `_trials_of` that was run in order to measure a candidate's failure rate."""
+        self._measurement_attempts: dict[Candidate, list[Attempt]] = defaultdict(list)
+        """The subset of `_attempts_of` that was run in order to measure a candidate's failure rate."""
         self._accepted: list[Candidate] = []
         """Candidates that have failed. Shrinking goes on from the last, which is `_smallest`."""
         self._passes_without: dict[str, int] = {}
-        """For each remaining form, how many trials have passed with just the others."""
+        """For each remaining form, how many attempts have passed with just the others."""
         self._reduced: Reduced | None = None
         self._has_removed_faults = False
         self.why_no_script = ""
 
-    def _plan_trial(self, number: int, schedule: Schedule) -> RealTrial:
+    def _plan_task(self, number: int, schedule: Schedule) -> ClusterTask:
         template = self.template
         removed = options_without(template.experiment, schedule.removed)
         if template.experiment.scenario or "scenario" in template.choices:  # only the schedule says what is played
             removed |= {"scenario": []}
         choices = {key: value for key, value in template.choices.items() if key not in removed} | schedule.options
         run = replace(template, options={**template.options, **removed}, choices=choices, script=schedule.script)
-        ends_at = self.target.sighting if schedule.time_limit_s > WATCHED_S and not schedule.scenarios else None
+        ends_at = self.target.observation if schedule.time_limit_s > WATCHED_S and not schedule.scenarios else None
         if schedule.scenarios:  # the seed varies their steps, and the runs that confirm a fix have other seeds too
             seed = (run.experiment.seed or 0) + number - 1
             run = replace(run, experiment=msgspec.structs.replace(run.experiment, seed=seed))
-        return replace(run, number=number, path=self.folder / f"trial-{number}", ends_at=ends_at)
+        return replace(run, number=number, path=self.folder / f"attempt-{number}", ends_at=ends_at)
 
     def _schedule(self, candidate: Candidate) -> Schedule:
         return schedule_of(candidate, self.recording)
@@ -241,26 +241,26 @@ class RealShrinker:
             return None
         candidate = self._best_candidate()
         rate = self._rate(candidate)
-        trials = self._trials_of[candidate]
-        if not any(trial.reproductions for trial in trials):  # it was cut, and there was no time to run it
-            trials = [result.trial for result in self._trials_with_any_repeats(candidate)]
-        failing = [trial for trial in reversed(trials) if trial.reproductions]
-        example = min(failing, key=lambda trial: trial.reproductions[0].sighting.is_vague)
+        attempts = self._attempts_of[candidate]
+        if not any(attempt.reproductions for attempt in attempts):  # it was cut, and there was no time to run it
+            attempts = [result.attempt for result in self._attempts_with_any_repeats(candidate)]
+        failing = [attempt for attempt in reversed(attempts) if attempt.reproductions]
+        example = min(failing, key=lambda attempt: attempt.reproductions[0].observation.is_vague)
         example = example._replace(schedule=self._schedule(candidate))
         # A schedule that seldom fails may have passed with the milder power failures by chance.
         needs_strict_power = passed_with_relaxed_power and rate.failed > rate.runs / 2
-        rejected = [each for each in self._measurement_trials if each != candidate and not self._is_reliable(each)]
+        rejected = [each for each in self._measurement_attempts if each != candidate and not self._is_reliable(each)]
         if reduced := self._reduced:
-            return Shrunk(example.schedule, rate, example, trials, False, 1, reduced.needed_forms, reduced.standalone)
+            return Shrunk(example.schedule, rate, example, attempts, False, 1, reduced.needed_forms, reduced.standalone)
         if candidate.scenarios:
-            return Shrunk(example.schedule, rate, example, trials, False)
+            return Shrunk(example.schedule, rate, example, attempts, False)
         forms = self._needed_forms(rate)
-        shrunk = Shrunk(example.schedule, rate, example, trials, needs_strict_power, len(rejected) + 1, forms)
+        shrunk = Shrunk(example.schedule, rate, example, attempts, needs_strict_power, len(rejected) + 1, forms)
         on_disk = {ON_DISK.isdisjoint(self.recording.effects.get(kind, ())) for kind in example.schedule.script.kinds}
         is_mixed = len(on_disk) > 1 and not self._has_removed_faults
         return shrunk._replace(unconfirmed=is_mixed or self._missing_control_s(candidate) > 0)
 
-    # Accepting a candidate. Trials are skipped unless they leave time for a number of `reserved_measurements`.
+    # Accepting a candidate. Attempts are skipped unless they leave time for a number of `reserved_measurements`.
 
     @property
     def _smallest(self) -> Candidate:
@@ -276,7 +276,7 @@ class RealShrinker:
         """Accepts and returns the simplest failing candidate of the first batch that has one."""
         reserved = [self._smallest for _ in range(reserved_measurements)]
         for batch in self._candidate_runner.run_in_batches(candidates, reserved):
-            if failing := [result for result in batch if result.trial.reproductions]:
+            if failing := [result for result in batch if result.attempt.reproductions]:
                 self._accept(min(failing, key=_complexity).candidate)
                 return self._smallest
         return None
@@ -285,10 +285,10 @@ class RealShrinker:
         failures = 0
         reserved = [self._smallest for _ in range(reserved_measurements)]
         for batch in self._candidate_runner.run_in_batches([candidate] * CONFIRMATIONS, reserved):
-            if not all(result.trial.reproductions for result in batch):
+            if not all(result.attempt.reproductions for result in batch):
                 return False
             failures += len(batch)
-        if failures < CONFIRMATIONS:  # some trials did not run
+        if failures < CONFIRMATIONS:  # some attempts did not run
             return False
         self._accept(candidate)
         return True
@@ -297,16 +297,16 @@ class RealShrinker:
         """Plays a scenario until its rate is known. The faults of earlier ones may have blurred the failure's class."""
         self.progress.begin("measuring")
         runner = self._candidate_runner
-        any_class = msgspec.structs.replace(self.target.sighting, classes=())
+        any_class = msgspec.structs.replace(self.target.observation, classes=())
         self.target = runner.target = Target(any_class, is_scenario=True)
         candidate = last_scenario(self.recording)
         for batch in runner.run_in_batches([candidate] * MAX_CONTROL_RUNS):
-            self._measurement_trials[candidate] += [result.trial for result in batch]
+            self._measurement_attempts[candidate] += [result.attempt for result in batch]
             if (rate := self._rate(candidate)).failed:
                 self._accept(candidate)
             elif not self.is_patient:
                 return
-            if rate.failed >= ENOUGH_FAILURES or rate.runs >= PATIENT_TRIALS + 2 * rate.failed:
+            if rate.failed >= ENOUGH_FAILURES or rate.runs >= PATIENT_ATTEMPTS + 2 * rate.failed:
                 return
 
     def _reduce_requests(self) -> bool:
@@ -328,7 +328,7 @@ class RealShrinker:
                 varied=(("call-timeout", CALL_TIMEOUT_S),),
             )
             # These are the failure's own operations, so they show better than its run which faults it needs.
-            self.target = runner.target = Target(msgspec.structs.replace(target.sighting, classes=()))
+            self.target = runner.target = Target(msgspec.structs.replace(target.observation, classes=()))
             self.progress.budget_s += max(0, runner.measurement_s(candidate) * 1.5 - self.progress.time_left_s())
             self._measure(candidate)
             if self._fails_often(candidate):
@@ -337,7 +337,7 @@ class RealShrinker:
                 return True
             self.why_no_script = f"the script that was found {self._rate(candidate).of_schedule}"
             self.target = runner.target = target
-            self._measurement_trials.clear()
+            self._measurement_attempts.clear()
         self.progress.echo(f"no script of requests: {self.why_no_script}")
         return False
 
@@ -373,24 +373,26 @@ class RealShrinker:
         if self._smallest in (
             own,
             whole_run(self.recording),
-        ):  # a good guess saves most of the trials of delta debugging
-            untried = [guess for guess in dict.fromkeys(guesses) if not self._trials_of[guess]]
+        ):  # a good guess saves most of the attempts of delta debugging
+            untried = [guess for guess in dict.fromkeys(guesses) if not self._attempts_of[guess]]
             # A pinned guess aims a trigger at the crash point that caused the failure, and so fails more often.
             promising = [each for each in untried if is_pinned(each, self.recording) or self._has_fewer_faults(each)]
             self._accept_first_failure(promising)
         return True
 
     def _accept_if_it_fails_in_any_class(self, candidate: Candidate, *, is_required: bool) -> bool:
-        """The failure's class of trigger is only a guess. If this trial refutes it, the target goes without it."""
+        """The failure's class of trigger is only a guess. If this attempt refutes it, the target goes without it."""
         runner, guessed = self._candidate_runner, self.target
         if is_required:
-            overtime_s = min(self.overtime_s, max(0, 1.1 * runner.trial_s(candidate) - self.progress.time_left_s()))
+            overtime_s = min(self.overtime_s, max(0, 1.1 * runner.attempt_s(candidate) - self.progress.time_left_s()))
             self.progress.budget_s += overtime_s
             self.overtime_s -= overtime_s
-        classes = self.recording.classes if guessed.sighting.classes else ()
-        runner.target = Target(msgspec.structs.replace(guessed.sighting, classes=classes or guessed.sighting.classes))
+        classes = self.recording.classes if guessed.observation.classes else ()
+        runner.target = Target(
+            msgspec.structs.replace(guessed.observation, classes=classes or guessed.observation.classes)
+        )
         has_failed = self._accept_first_failure([candidate]) is not None
-        if has_failed and not guessed.reproductions(self._trials_of[candidate][-1].outcome):
+        if has_failed and not guessed.reproductions(self._attempts_of[candidate][-1].outcome):
             self.target = runner.target
         runner.target = self.target
         return has_failed
@@ -407,38 +409,38 @@ class RealShrinker:
         """Removes forms by delta debugging. Every step tries the plain ones again, which may have passed by chance."""
         start = self._smallest
         plain = replace(start, forms=())
-        attempts = min(MAX_ATTEMPTS, len(self.trials) + 1)  # a failure that took many trials may be a rare one
+        turns = min(MAX_TURNS, len(self.attempts) + 1)  # a failure that took many attempts may be a rare one
 
-        def accept_any(candidates: Sequence[Candidate], attempts: int) -> Candidate | None:
-            due = [each for turn in range(attempts) for each in candidates if len(self._trials_of[each]) <= turn]
+        def accept_any(candidates: Sequence[Candidate], turns: int) -> Candidate | None:
+            due = [each for turn in range(turns) for each in candidates if len(self._attempts_of[each]) <= turn]
             return self._accept_first_failure(due)
 
         def accept_fewer(_: object, subsets: Iterable[Sequence[str]]) -> int | None:
             if self._smallest == plain or self._accept_first_failure([plain]):
                 return None
             candidates = [replace(start, forms=tuple(subset)) for subset in subsets]
-            return candidates.index(accepted) if (accepted := accept_any(candidates, attempts)) else None
+            return candidates.index(accepted) if (accepted := accept_any(candidates, turns)) else None
 
         forms = start.used_forms(self.recording)
-        if not forms or accept_any([plain], max(attempts, self.measured_runs - 1)):
+        if not forms or accept_any([plain], max(turns, self.measured_runs - 1)):
             return
         minimize(forms, accept_fewer, empty=False)
-        self._count_passes_without_forms(self._smallest, new_trials=0)
+        self._count_passes_without_forms(self._smallest, new_attempts=0)
 
     def _confirm_forms(self) -> None:
         """A candidate that was made to fail more often has a rate that says nothing about the earlier passes."""
         best = self._best_candidate()
         if self._passes_without and (best != self._smallest or best.varied):
-            self._count_passes_without_forms(best, new_trials=MAX_ATTEMPTS)
+            self._count_passes_without_forms(best, new_attempts=MAX_TURNS)
 
-    def _count_passes_without_forms(self, candidate: Candidate, *, new_trials: int) -> None:
+    def _count_passes_without_forms(self, candidate: Candidate, *, new_attempts: int) -> None:
         self._passes_without.clear()
         for name in (kept := candidate.used_forms(self.recording)):
             without = replace(candidate, forms=tuple(each for each in kept if each != name))
-            list(self._candidate_runner.run_in_batches([without] * new_trials))
-            trials = self._trials_of[without]
-            if not any(trial.reproductions for trial in trials):
-                self._passes_without[name] = len(_conclusive(trials))
+            list(self._candidate_runner.run_in_batches([without] * new_attempts))
+            attempts = self._attempts_of[without]
+            if not any(attempt.reproductions for attempt in attempts):
+                self._passes_without[name] = len(_conclusive(attempts))
 
     def _needed_forms(self, rate: Rate) -> tuple[str, ...]:
         return tuple(name for name, passes in self._passes_without.items() if passes >= _passes_needed(rate))
@@ -455,13 +457,13 @@ class RealShrinker:
     def _accept_fewer_parts(self, subsets: Sequence[Sequence[Part]]) -> int | None:
         """Accepts the first of these subsets that fails, and returns its index. The subsets take turns."""
         current = self._smallest
-        # The more trials the current candidate needed in order to fail, the more each subset gets.
-        attempts = min(MAX_ATTEMPTS, len(self._trials_of[current]) + 1)
-        for attempt in range(attempts):
-            candidates = [with_parts(current, subset, attempt, self.recording) for subset in subsets]
+        # The more attempts the current candidate needed in order to fail, the more each subset gets.
+        turns = min(MAX_TURNS, len(self._attempts_of[current]) + 1)
+        for turn in range(turns):
+            candidates = [with_parts(current, subset, turn, self.recording) for subset in subsets]
             playable = [candidate for candidate in candidates if candidate is not None]
-            # `minimize` may propose a subset again, and its earlier trials count as attempts.
-            due = [candidate for candidate in playable if len(self._trials_of[candidate]) <= attempt]
+            # `minimize` may propose a subset again, and its earlier attempts count.
+            due = [candidate for candidate in playable if len(self._attempts_of[candidate]) <= turn]
             if accepted := self._accept_first_failure(due, reserved_measurements=1):
                 return candidates.index(accepted)
         return None
@@ -476,40 +478,44 @@ class RealShrinker:
                 self._accept_first_failure([fewer] * CONFIRMATIONS, reserved_measurements=1)
 
     def _relax_power(self) -> bool:
-        """Accepts milder power failures if the failure remains. Returns True if their trials passed instead."""
+        """Accepts milder power failures if the failure remains. Returns True if their attempts passed instead."""
         if self._schedule(self._smallest).final_power_loss:
             self._accept_first_failure([replace(self._smallest, only_kills_at_end=True)], reserved_measurements=1)
         if not self._schedule(self._smallest).script.has_strict_power:
             return False
         relaxed = replace(self._smallest, script=relax_power(self._smallest.script))
-        if self._accept_first_failure([relaxed] * MAX_ATTEMPTS, reserved_measurements=1):
+        if self._accept_first_failure([relaxed] * MAX_TURNS, reserved_measurements=1):
             return False
-        return len(_conclusive(self._trials_of[relaxed])) >= CONFIRMATIONS
+        return len(_conclusive(self._attempts_of[relaxed])) >= CONFIRMATIONS
 
     def _shorten(self) -> None:
         self.progress.begin("reducing time")
         if (needed := self._needed_repeats(self._smallest)) and needed < self._smallest.repeats:
-            self._accept(replace(self._smallest, repeats=needed))  # it needs no trial: a longer one has failed by then
+            self._accept(
+                replace(self._smallest, repeats=needed)
+            )  # it needs no attempt: a longer one has failed by then
         while self._schedule(self._smallest).time_limit_s > self.short_enough_s:
             for candidate in shorter(self._smallest, self.recording):
-                is_untried = not self._trials_of[candidate]
+                is_untried = not self._attempts_of[candidate]
                 # If the shortest candidate proves unreliable, a second candidate must be measured.
                 if is_untried and self._accept_if_it_always_fails(candidate, reserved_measurements=2):
                     break
             else:  # no shorter candidate was accepted
                 return
 
-    def _trials_with_any_repeats(self, candidate: Candidate) -> list[CandidateTrial]:
-        alike = [other for other in self._trials_of if replace(other, repeats=candidate.repeats) == candidate]
-        return [CandidateTrial(other, trial) for other in alike for trial in _conclusive(self._trials_of[other])]
+    def _attempts_with_any_repeats(self, candidate: Candidate) -> list[CandidateAttempt]:
+        alike = [other for other in self._attempts_of if replace(other, repeats=candidate.repeats) == candidate]
+        return [
+            CandidateAttempt(other, attempt) for other in alike for attempt in _conclusive(self._attempts_of[other])
+        ]
 
     def _needed_repeats(self, candidate: Candidate) -> int:
-        """Returns how many repetitions fail at WANTED_RATE, or 0 if no trial shows in which of them it failed."""
+        """Returns how many repetitions fail at WANTED_RATE, or 0 if no attempt shows in which of them it failed."""
         played = failed = 0
-        for other, trial in self._trials_with_any_repeats(candidate):
-            episodes = len(trial.schedule.script.episodes)
-            positions = [at for each in trial.reproductions if (at := each.primary.episode) is not None]
-            if not trial.reproductions:
+        for other, attempt in self._attempts_with_any_repeats(candidate):
+            episodes = len(attempt.schedule.script.episodes)
+            positions = [at for each in attempt.reproductions if (at := each.primary.episode) is not None]
+            if not attempt.reproductions:
                 played += other.repeats
             elif positions and episodes:
                 played += min(positions) * other.repeats // episodes + 1
@@ -521,10 +527,10 @@ class RealShrinker:
     # Step 5: measuring failure rates
 
     def _rate(self, candidate: Candidate) -> Rate:
-        trials = self._measurement_trials.get(candidate, [])
-        not_reproduced = [trial for trial in trials if not trial.reproductions]
+        attempts = self._measurement_attempts.get(candidate, [])
+        not_reproduced = [attempt for attempt in attempts if not attempt.reproductions]
         inconclusive = len(not_reproduced) - len(_conclusive(not_reproduced))
-        return Rate(failed=len(trials) - len(not_reproduced), runs=len(trials), inconclusive=inconclusive)
+        return Rate(failed=len(attempts) - len(not_reproduced), runs=len(attempts), inconclusive=inconclusive)
 
     def _is_reliable(self, candidate: Candidate) -> bool:
         return self._rate(candidate).failed >= RELIABLE_SHARE * self.measured_runs
@@ -535,7 +541,7 @@ class RealShrinker:
 
     def _best_candidate(self) -> Candidate:
         """Returns the smallest reliable candidate, or else the one that failed most often in its measurement."""
-        finalists = [self._smallest, *self._measurement_trials]
+        finalists = [self._smallest, *self._measurement_attempts]
         for candidate in finalists:
             if self._is_reliable(candidate):
                 return candidate
@@ -549,8 +555,10 @@ class RealShrinker:
             key=lambda candidate: self._rate(candidate).failed,
         )
         # That a single round has passed, as the first guess often does, says little about several.
-        trials = [trial for each, trial in self._trials_with_any_repeats(best) if each.repeats > 1 or each == best]
-        if self._rate(best).failed or all(trial.reproductions for trial in trials):
+        attempts = [
+            attempt for each, attempt in self._attempts_with_any_repeats(best) if each.repeats > 1 or each == best
+        ]
+        if self._rate(best).failed or all(attempt.reproductions for attempt in attempts):
             return best
         # It has not failed again, so it gets back any repetitions that step 4 has removed.
         same_but_for_repeats = [earlier for earlier in self._accepted if replace(earlier, repeats=best.repeats) == best]
@@ -569,7 +577,7 @@ class RealShrinker:
         finalists = list(dict.fromkeys(replace(each, forms=smallest.forms) for each in larger))[:MAX_MEASUREMENTS]
         for candidate, fallback in zip_longest(finalists, finalists[1:]):
             is_too_short = fallback and candidate.repeats < self._needed_repeats(candidate)
-            is_needless = candidate in restored and any(map(self._fails_often, self._measurement_trials))
+            is_needless = candidate in restored and any(map(self._fails_often, self._measurement_attempts))
             if not (is_too_short or is_needless) and self._request_measurement(candidate):
                 self._measure(candidate, fallback)
                 if self._is_reliable(candidate):
@@ -590,7 +598,7 @@ class RealShrinker:
         missing_runs = self.measured_runs - self._rate(candidate).runs
         tolerated_passes = (1 - RELIABLE_SHARE) * self.measured_runs
         for batch in self._candidate_runner.run_in_batches([candidate] * missing_runs):
-            self._measurement_trials[candidate] += [result.trial for result in batch]
+            self._measurement_attempts[candidate] += [result.attempt for result in batch]
             rate = self._rate(candidate)
             is_unreliable = rate.runs - rate.failed > tolerated_passes
             if is_unreliable and fallback and self._request_measurement(fallback):
@@ -606,8 +614,8 @@ class RealShrinker:
         schedule = self._schedule(candidate)
         if not (schedule.script.faults or schedule.final_restart):
             return 0.0
-        any_class = Target(msgspec.structs.replace(self.target.sighting, classes=()))
-        controls = [each for each in self.trials if not (each.schedule.script.faults or each.schedule.final_restart)]
+        any_class = Target(msgspec.structs.replace(self.target.observation, classes=()))
+        controls = [each for each in self.attempts if not (each.schedule.script.faults or each.schedule.final_restart)]
         if any(any_class.reproductions(each.outcome) for each in controls):
             return inf
         alike = [each for each in controls if {*each.schedule.forms} >= {*schedule.forms}]
@@ -657,20 +665,20 @@ class RealShrinker:
         return OUT_OF_TIME if self._candidate_runner.has_refused_time else None
 
     @property
-    def attempts(self) -> str:
-        """Says what was tried, if no trial showed the failure."""
-        if self.recording.scenarios and self.trials:
-            return f"its failure did not recur in {plural(len(self.trials), 'run')} of its last scenario alone"
+    def what_was_tried(self) -> str:
+        """Says what was tried, if no attempt showed the failure."""
+        if self.recording.scenarios and self.attempts:
+            return f"its failure did not recur in {plural(len(self.attempts), 'run')} of its last scenario alone"
         by_name = whole_timeline(self.recording, by_name=True)
         own = dict.fromkeys([up_to_failure(self.recording), whole_run(self.recording), by_name])
-        whole_trials = [trial for each in own for trial in self._trials_of[each]]
-        part_runs = sum(map(len, self._trials_of.values())) - len(whole_trials)
-        if conclusive := _conclusive(whole_trials):
+        whole_attempts = [attempt for each in own for attempt in self._attempts_of[each]]
+        part_runs = sum(map(len, self._attempts_of.values())) - len(whole_attempts)
+        if conclusive := _conclusive(whole_attempts):
             parts = f", or in {plural(part_runs, 'run')} of parts of it" if part_runs else ""
             return f"its failure did not recur in {plural(len(conclusive), 'run')} of its own schedule{parts}"
-        if whole_trials:
-            reason = next(iter(whole_trials[-1].outcome.reasons), "")
-            return f"its own schedule was inconclusive in {plural(len(whole_trials), 'run')} ({reason})"
+        if whole_attempts:
+            reason = next(iter(whole_attempts[-1].outcome.reasons), "")
+            return f"its own schedule was inconclusive in {plural(len(whole_attempts), 'run')} ({reason})"
         if part_runs:
             return f"its own schedule was never run, and {plural(part_runs, 'run')} of parts of it did not fail alike"
         return "no run was completed"

@@ -1,4 +1,4 @@
-"""Shrinks a stored run on real nodes, and stores a failing trial of the result as a new run with its reproducer."""
+"""Shrinks a stored run on real nodes, and stores a failing attempt of the result as a new run with its reproducer."""
 
 from __future__ import annotations
 
@@ -12,6 +12,8 @@ from typing import Any, Final
 
 import msgspec
 
+from raftstorm.harness.batch.cluster_runner import ClusterRunner
+from raftstorm.harness.batch.cluster_task import ClusterTask
 from raftstorm.harness.batch.executors import ProcessExecutor
 from raftstorm.harness.batch.machine_load import ClusterLimit
 from raftstorm.harness.batch.progress import BatchProgress
@@ -21,14 +23,12 @@ from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.options.plan import Plan
 from raftstorm.harness.plugins.forms import select_forms
 from raftstorm.harness.schedules import Script
+from raftstorm.harness.shrink.real.attempt import Target, copy_as_run, write_unreduced
 from raftstorm.harness.shrink.real.candidate import Schedule, last_scenario, schedule_of, up_to_failure
 from raftstorm.harness.shrink.real.recording import Recording, main_failure, read_recording
 from raftstorm.harness.shrink.real.search import RealShrinker, Shrunk
-from raftstorm.harness.shrink.real.trials import Target, copy_as_run, write_unreduced
 from raftstorm.harness.shrink.replay.attempts import journal_of
 from raftstorm.harness.shrink.result import NotReproduced, OtherFailure, create_result
-from raftstorm.harness.trials.real_trial import RealTrial
-from raftstorm.harness.trials.real_trials import RealTrials
 from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.analysis.likeness import Repeats, is_same, may_be_same
 from raftstorm.results.analysis.rates import Rate
@@ -36,8 +36,8 @@ from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.replay_command import command_for
 from raftstorm.results.storage.store import RunFolder
 
-TRIALS: Final = "trials"
-"""The directory within the result that holds the trials until the search ends."""
+ATTEMPTS: Final = "attempts"
+"""The directory within the result that holds the attempts until the search ends."""
 
 
 @dataclass(frozen=True)
@@ -61,28 +61,28 @@ def shrink_real_run(
 ) -> ShrunkRun:
     """`replay` repeats the run `source`. Raises NotReproduced or RaftstormError.
 
-    A trial that shows another failure than `failure` is stored too, even if that one is not reproduced."""
+    An attempt that shows another failure than `failure` is stored too, even if that one is not reproduced."""
     forms = [*chain(*select_forms(replay.system, replay.experiment.forms).values())]
     failure = failure or main_failure(source, forms)
     recording = read_recording(source, replay, failure)
     before = _schedule_before(recording)
-    # Every trial is `template` with a number and a schedule of its own, so the options for random faults are dropped.
+    # Every attempt is `template` with a number and a schedule of its own, so the options for random faults are dropped.
     experiment = msgspec.structs.replace(replay.experiment, schedule=None, nemesis_interval=None)
     options = {key: value for key, value in msgspec.to_builtins(experiment).items() if key != "schedule-shape"}
-    template = RealTrial(experiment, options, number=0, choices={}, script=Script())
+    template = ClusterTask(experiment, options, number=0, choices={}, script=Script())
     folder = create_result(source, results, name)
     if why_one_cluster(replay):
         jobs = 1
     executor = ProcessExecutor(jobs)
     limit = ClusterLimit(executor.capacity, is_fixed=jobs is not None, searching=True)
-    with RealTrials(progress, executor, limit) as trials:
+    with ClusterRunner(progress, executor, limit) as attempts:
         if recording.scenarios:
             [scenario] = last_scenario(recording).scenarios
             progress.echo(f"playing {scenario} alone, to measure the rate of: {failure.description}")
         else:
             progress.echo(f"shrinking {source.path} ({before}), keeping the failure: {failure.description}")
-        progress.status = trials.status
-        shrinker = RealShrinker(trials, template, folder.path / TRIALS, recording, Target(failure), progress)
+        progress.status = attempts.status
+        shrinker = RealShrinker(attempts, template, folder.path / ATTEMPTS, recording, Target(failure), progress)
         shrunk = shrinker.shrink()
         others = _keep_other_failures(shrinker, folder)
         instead = _usual_failure(others) if recording.scenarios and not (shrunk or shrinker.caveat) else None
@@ -91,24 +91,24 @@ def shrink_real_run(
                 on_other_failure(other)
         if shrunk:
             progress.begin("storing")
-            for path in shrunk.example.path.iterdir():  # the files of one failing trial become the new run
+            for path in shrunk.example.path.iterdir():  # the files of one failing attempt become the new run
                 path.replace(folder.path / path.name)
             shrunk.keep_as_test(folder, shrinker.target, journal_of(source), shrinker.caveat)
             verdict = check_run(folder)  # the verdict and the report contain the run's path
 
     if shrunk is not None:
-        shutil.rmtree(folder.path / TRIALS, ignore_errors=True)
+        shutil.rmtree(folder.path / ATTEMPTS, ignore_errors=True)
         return ShrunkRun(folder, verdict, before, shrunk, shrinker)
-    if shrinker.errors and len(shrinker.errors) == len(shrinker.trials):  # no trial could run
-        has_logs = any((folder.path / TRIALS).glob("*/nodes/*"))
-        if not has_logs:  # logs are kept, because they may say why the trials could not run
+    if shrinker.errors and len(shrinker.errors) == len(shrinker.attempts):  # no attempt could run
+        has_logs = any((folder.path / ATTEMPTS).glob("*/nodes/*"))
+        if not has_logs:  # logs are kept, because they may say why the attempts could not run
             folder.discard()
         raise CannotRun(shrinker.errors[-1])
     folder.discard()
     with suppress(StoreError):  # the run may be read-only
         command = command_for("run", write_unreduced(source, recording, failure))
         progress.echo(f"This repeats the run up to its failure:\n  {command}")
-    raise NotReproduced(source, shrinker.attempts, shrinker.caveat, instead)
+    raise NotReproduced(source, shrinker.what_was_tried, shrinker.caveat, instead)
 
 
 def _schedule_before(recording: Recording) -> Schedule:
@@ -120,25 +120,25 @@ def _schedule_before(recording: Recording) -> Schedule:
 
 
 def _keep_other_failures(shrinker: RealShrinker, folder: RunFolder) -> list[OtherFailure]:
-    """Stores a trial of each failure other than the target beside `folder`, if possible one without the target."""
+    """Stores an attempt of each failure other than the target beside `folder`, if possible one without the target."""
     kept: list[OtherFailure] = []
     paths = (folder.path.with_name(f"{folder.name}-other-{number}") for number in count(1))
-    for trial in sorted(shrinker.trials, key=lambda trial: bool(trial.reproductions)):
-        for other in (occurrence.sighting for occurrence in trial.other_failures):
+    for attempt in sorted(shrinker.attempts, key=lambda attempt: bool(attempt.reproductions)):
+        for other in (occurrence.observation for occurrence in attempt.other_failures):
             # Beside the target, an anomaly without a harm of its own is most likely one more of its symptoms.
-            is_distinct = not trial.reproductions or other.harm or other.failure.rule
+            is_distinct = not attempt.reproductions or other.harm or other.failure.rule
             if is_distinct and not any(is_same(each.failure, other, Repeats.TEST) for each in kept):
                 path = next(path for path in paths if not path.exists())
-                copy_as_run(trial, path, kept_for=other)
-                is_alike = may_be_same(shrinker.target.sighting, other)
+                copy_as_run(attempt, path, kept_for=other)
+                is_alike = may_be_same(shrinker.target.observation, other)
                 kept.append(OtherFailure(other, path, _rate_of(other, shrinker), is_alike))
     return kept
 
 
 def _rate_of(failure: ObservedFailure, shrinker: RealShrinker) -> Rate:
-    target = shrinker.target._replace(sighting=failure)
-    failed = sum(bool(target.reproductions(trial.outcome)) for trial in shrinker.trials)
-    return Rate(failed, len(shrinker.trials))
+    target = shrinker.target._replace(observation=failure)
+    failed = sum(bool(target.reproductions(attempt.outcome)) for attempt in shrinker.attempts)
+    return Rate(failed, len(shrinker.attempts))
 
 
 def _usual_failure(others: Sequence[OtherFailure]) -> OtherFailure | None:

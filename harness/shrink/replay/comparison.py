@@ -12,7 +12,8 @@ import msgspec
 from raftstorm.checkers.errors import HistoryError
 from raftstorm.checkers.events import NEMESIS
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.harness.shrink.replay.confirmation import Answer, Attempt, Baseline, answer, distinct_failures
+from raftstorm.harness.shrink.replay.baselines import distinct_failures
+from raftstorm.harness.shrink.replay.confirmation import answer
 from raftstorm.harness.shrink.replay.variant_search import VariantSearch
 from raftstorm.results.analysis.failure_signature import FailureGroup, ObservedFailure
 from raftstorm.results.analysis.likeness import (
@@ -22,6 +23,9 @@ from raftstorm.results.analysis.likeness import (
     is_same,
 )
 from raftstorm.results.analysis.same_failure import failure_groups
+from raftstorm.results.bugs.baseline import Baseline
+from raftstorm.results.bugs.finished_run import FinishedRun
+from raftstorm.results.bugs.fixes import Answer
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.replay_command import replay_command
 from raftstorm.results.storage.run_info import RunInfo
@@ -138,30 +142,30 @@ def with_answers(
     comparison: Comparison,
     baselines: Sequence[Baseline],
     verdicts: Sequence[Mapping[str, Any]],
-    attempts: Sequence[Attempt],
-    earlier: Sequence[Attempt],
+    attempts: Sequence[FinishedRun],
+    earlier: Sequence[FinishedRun],
 ) -> Comparison:
     """Judges the failures of a comparison as those of real nodes, where a run may pass by chance."""
 
-    def recurrence(sighting: ObservedFailure, repeats: Repeats, result: Answer | None = None) -> Recurrence:
-        runs = sum(any(is_same(sighting, seen, repeats) for seen in attempt.sightings) for attempt in attempts)
-        return Recurrence(sighting.description, runs, sighting.failure.id, result)
+    def recurrence(observation: ObservedFailure, repeats: Repeats, result: Answer | None = None) -> Recurrence:
+        runs = sum(any(is_same(observation, seen, repeats) for seen in attempt.observations) for attempt in attempts)
+        return Recurrence(observation.description, runs, observation.failure.id, result)
 
-    recorded = [baseline.sighting for baseline in baselines]
+    recorded = [baseline.observation for baseline in baselines]
     repeats = Repeats.SCENARIO if any(each.scenarios for each in baselines) else Repeats.TEST
     unexpected = [each for each in recorded if not each.failure.pattern]
     others = distinct_failures([*map(decode_verdict, verdicts)], recorded)
     reproduced = any(recurrence(each, repeats).runs for each in unexpected or recorded)
-    failures = [recurrence(each.sighting, repeats, answer(each, attempts, earlier)) for each in baselines]
+    failures = [recurrence(each.observation, repeats, answer(each, attempts, earlier)) for each in baselines]
     new_failures = [recurrence(each, repeats) for each in others]
     is_unchanged = all(_is_repetition(each, baseline) for each in attempts for baseline in baselines)
     if baselines and is_unchanged and not reproduced:
-        for sighting, new in zip(others, new_failures, strict=True):
-            new.shrink_command = _shrink_command(sighting, verdicts)
+        for observation, new in zip(others, new_failures, strict=True):
+            new.shrink_command = _shrink_command(observation, verdicts)
     return msgspec.structs.replace(comparison, reproduced=reproduced, failures=failures, new_failures=new_failures)
 
 
-def _is_repetition(attempt: Attempt, baseline: Baseline) -> bool:
+def _is_repetition(attempt: FinishedRun, baseline: Baseline) -> bool:
     now, then = attempt.fingerprint, baseline.fingerprint
     return (now.test, now.sources) == (then.test, then.sources) and not now.changes_since(then)
 

@@ -12,12 +12,12 @@ from typing import Any, Final
 
 import msgspec
 
+from raftstorm.harness.batch.simulation_task import DEFAULTS
 from raftstorm.harness.checking.stored_run import parse_options
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.options.plan import Plan
 from raftstorm.harness.provenance.stored_code import Origin, require_trusted
 from raftstorm.harness.run.planning import read_plan
-from raftstorm.harness.trials.trial import DEFAULTS
 from raftstorm.results.storage.store import RunFolder
 
 MIN_LENGTH_S: Final = DEFAULTS["time-limit"]

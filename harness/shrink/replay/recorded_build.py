@@ -16,24 +16,24 @@ from raftstorm.harness.backends.search_cache import RECORDED_IMAGES
 from raftstorm.harness.batch.series import Series
 from raftstorm.harness.errors import CannotRun, RaftstormError
 from raftstorm.harness.options.plan import Plan
-from raftstorm.harness.provenance.fingerprint import SETTINGS, Fingerprint, digests_of, fingerprint_of
+from raftstorm.harness.provenance.fingerprint import SETTINGS, digests_of, fingerprint_of
 from raftstorm.harness.provenance.stored_code import trusted_images
+from raftstorm.harness.run.finished_run import finished_run
 from raftstorm.harness.run.record import RunRecord
 from raftstorm.harness.shrink.replay.attempts import REPLAYS, remember
-from raftstorm.harness.shrink.replay.confirmation import (
-    MAX_RUNS,
-    Answer,
-    Attempt,
-    Baseline,
-    Conclusion,
-    answer,
-    attempt_of,
-    runs_wanted,
-)
+from raftstorm.harness.shrink.replay.confirmation import MAX_RUNS, answer, runs_wanted
+from raftstorm.results.bugs.baseline import Baseline
+from raftstorm.results.bugs.fingerprint import Fingerprint
+from raftstorm.results.bugs.finished_run import FinishedRun
+from raftstorm.results.bugs.fixes import Answer, Conclusion
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.run_info import RunInfo, decode_run
 
 MAX_MINUTES: Final = 30
+
+
+def _finished(record: RunRecord) -> FinishedRun:
+    return finished_run(record.details, record.folder)
 
 
 @dataclass
@@ -48,8 +48,8 @@ class Confirmation:
 
     def __post_init__(self) -> None:
         self._results = Path(self.series.plan.experiment.results)
-        self._sought = [each for each in self.baselines if not each.sighting.failure.pattern] or self.baselines
-        self.attempts: list[Attempt] = []
+        self._sought = [each for each in self.baselines if not each.observation.failure.pattern] or self.baselines
+        self.attempts: list[FinishedRun] = []
         self.earlier = remember([], self.baselines, self._results)
 
     def run(self, *, until_answered: bool) -> Iterator[RunRecord]:
@@ -58,7 +58,7 @@ class Confirmation:
         wanted, deadline_s = 1, time.monotonic() + 60 * MAX_MINUTES
         while not series.is_interrupted:
             for record in series.run(min(wanted, series.limit.jobs)) if wanted else ():
-                self.attempts.append(attempt_of(record.content))
+                self.attempts.append(_finished(record))
                 remember(self.attempts[-1:], self.baselines, self._results)
                 yield record
             answers = self.answers()
@@ -95,9 +95,10 @@ class Confirmation:
                 if control.is_interrupted:  # counting it only if it had failed already would raise the rate
                     self.series.is_interrupted = True
                     return
-                self.earlier.append(attempt := replace(attempt_of(records[0].content), fingerprint=build))
+                self.earlier.append(attempt := replace(_finished(records[0]), fingerprint=build))
                 remember([attempt], self.baselines, self._results)
-                outcome = "failed as before" if any(map(attempt.shows, self._sought)) else "did not show the failure"
+                has_failed = any(each.is_shown_by(attempt) for each in self._sought)
+                outcome = "failed as before" if has_failed else "did not show the failure"
                 self.echo(f"control {control.started}: the recorded build {outcome}")
                 self.series.plan, _ = self.series.planner()
                 yield True

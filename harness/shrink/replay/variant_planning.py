@@ -15,8 +15,7 @@ from raftstorm.harness.provenance.node_copies import digest_of_node, restore_cop
 from raftstorm.harness.shrink.replay.open_ended import open_ended_plan
 from raftstorm.harness.shrink.replay.planning import plan_replay
 from raftstorm.harness.shrink.replay.variant_search import Variants, VariantSearch
-from raftstorm.harness.trials.trial import findings_in
-from raftstorm.results.analysis.same_failure import restore_groups
+from raftstorm.results.analysis.same_failure import failures_in, restore_groups
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.untrusted_values import mapping
 
@@ -26,7 +25,7 @@ _OF_THE_NODE: Final = frozenset({"node-source", "node-command", *SETTINGS})
 
 def plan_search(folder: RunFolder, overrides: Mapping[str, Any], scratch: Path) -> VariantSearch:
     """Seeks the run's unexpected failures, or else its expected ones. The recorded node is unpacked in `scratch`."""
-    recorded = restore_groups(findings_in(folder.verdict() or {}))
+    recorded = restore_groups(failures_in(folder.stored_verdict()))
     failures = [group for group in recorded if not group.primary.pattern] or recorded
     replay, _ = plan_replay(folder, overrides, scratch, for_variants=True)
     try:

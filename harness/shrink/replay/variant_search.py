@@ -18,19 +18,22 @@ from dataclasses import dataclass, field
 from itertools import takewhile
 from typing import Final
 
+from msgspec.structs import replace
+
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness import node_loader
 from raftstorm.harness.batch.executors import Executor
 from raftstorm.harness.batch.progress import BatchProgress
+from raftstorm.harness.batch.simulation_task import ENDED_EARLY, SimulationTask, simulation_pool
 from raftstorm.harness.options.plan import Plan
-from raftstorm.harness.shrink.replay.confirmation import Answer, Conclusion, verdict_with
-from raftstorm.harness.trials.trial import ENDED_EARLY, Trial, TrialOutcome, trial_runner
 from raftstorm.harness.world.random_streams import Fork
 from raftstorm.results.analysis.failure_signature import FailureGroup
 from raftstorm.results.analysis.likeness import is_same, may_be_same
-from raftstorm.results.analysis.rates import RISK, Rate, clean_runs_needed
+from raftstorm.results.analysis.rates import RISK, Rate
 from raftstorm.results.analysis.same_failure import restore_groups
+from raftstorm.results.bugs.finished_run import FinishedRun
+from raftstorm.results.bugs.fixes import Answer, FixEvidence, judge_fix, verdict_with
 
 MAX_MINUTES: Final = 10
 ROUND: Final = 4
@@ -60,21 +63,21 @@ class Variants:
     """The variants that one node has run."""
 
     plan: Plan
-    outcomes: list[TrialOutcome] = field(default_factory=list)
+    outcomes: list[FinishedRun] = field(default_factory=list)
 
     def run(self, count: int, executor: Executor, progress: BatchProgress) -> None:
         numbers = range(len(self.outcomes), len(self.outcomes) + count)
-        trials = map(self._trial, takewhile(lambda _: not progress.should_stop(), numbers))
+        tasks = map(self._task, takewhile(lambda _: not progress.should_stop(), numbers))
         with node_loader.use_node_source(self.plan.experiment):
-            self.outcomes += (outcome for _, outcome in trial_runner(executor).run(trials, progress.refresh))
+            self.outcomes += (outcome for _, outcome in simulation_pool(executor).run(tasks, progress.refresh))
         self.outcomes.sort(key=lambda outcome: outcome.number)
 
-    def _trial(self, number: int) -> Trial:
+    def _task(self, number: int) -> SimulationTask:
         plan = variant(self.plan, number)
-        return Trial(plan.experiment, number, plan.script)
+        return SimulationTask(plan.experiment, number, plan.script)
 
     def rate(self, failure: FailureGroup) -> Rate:
-        failed = sum(any(is_same(failure, seen) for seen in _failures(outcome)) for outcome in self.outcomes)
+        failed = sum(any(is_same(failure, seen) for seen in outcome.groups) for outcome in self.outcomes)
         return Rate(failed, len(self.outcomes))
 
     def passes(self, failure: FailureGroup) -> int:
@@ -83,16 +86,14 @@ class Variants:
         They need not be valid. A shrunk run, for example, has too few operations for that."""
         primary = failure.primary
         checker = f"{primary.workload}: {primary.checker}" if primary.workload else primary.checker
-        complete = (each for each in self.outcomes if not (each.findings or each.error or ENDED_EARLY in each.reasons))
+        complete = (
+            each for each in self.outcomes if not (each.unexpected or each.error or ENDED_EARLY in each.reasons)
+        )
         return sum(checker not in outcome.undecided for outcome in complete)
 
     @property
     def has_valid_variant(self) -> bool:
         return any(outcome.verdict is Verdict.VALID for outcome in self.outcomes)
-
-
-def _failures(outcome: TrialOutcome) -> list[FailureGroup]:
-    return [*outcome.groups, *restore_groups(outcome.expected)]
 
 
 @dataclass
@@ -114,7 +115,7 @@ class VariantSearch:
         return [self.new] if self.as_recorded is None else [self.as_recorded, self.new]
 
     @property
-    def _outcomes_of_new_node(self) -> list[TrialOutcome]:
+    def _outcomes_of_new_node(self) -> list[FinishedRun]:
         return [outcome for series in self._series_of_new_node for outcome in series.outcomes]
 
     def run(self, executor: Executor, progress: BatchProgress) -> None:
@@ -142,8 +143,7 @@ class VariantSearch:
             return MAX_UNCONTROLLED - len(self.new.outcomes)
         if self._needs_control(failure):
             return max(ROUND, len(self.new.outcomes))
-        before = self.control.rate(failure)
-        return max(0, clean_runs_needed(before.failed, before.runs, SIMULATED_RISK) - self.new.passes(failure))
+        return max(0, self._evidence(failure).passes_needed - self.new.passes(failure))
 
     def _is_hopeless(self, failure: FailureGroup) -> bool:
         """Returns True if something else ends nearly every variant."""
@@ -151,21 +151,23 @@ class VariantSearch:
 
     def _lookalike(self, failure: FailureGroup) -> FailureGroup | None:
         """Returns a failure of the new node that is, or may be, this one."""
-        seen = (each for outcome in self._outcomes_of_new_node for each in _failures(outcome))
+        seen = (each for outcome in self._outcomes_of_new_node for each in outcome.groups)
         return next((each for each in seen if may_be_same(failure, each)), None)
 
-    def answer(self, failure: FailureGroup) -> Answer:
-        before = self.control.rate(failure) if self.control else Rate()
-        after = sum((series.rate(failure) for series in self._series_of_new_node), Rate())
-        if after.failed:
-            return Answer(Conclusion.FAILS, self.changes, before, after)
-        after = Rate(0, self.new.passes(failure))
-        reason = self._why_nothing_is_shown(failure, before)
-        return Answer(Conclusion.NOTHING if reason else Conclusion.GONE, self.changes, before, after, reason)
+    def _evidence(self, failure: FailureGroup) -> FixEvidence:
+        seen = sum((series.rate(failure) for series in self._series_of_new_node), Rate())
+        lookalike = self._lookalike(failure)
+        return FixEvidence(
+            changes=self.changes,
+            before=self.control.rate(failure) if self.control else Rate(),
+            after=seen if seen.failed else Rate(0, self.new.passes(failure)),
+            has_recurred=bool(seen.failed),
+            look_alike=lookalike.title if lookalike else "",
+            obstacle=self._obstacle(failure),
+            risk=SIMULATED_RISK,
+        )
 
-    def _why_nothing_is_shown(self, failure: FailureGroup, before: Rate) -> str:
-        if lookalike := self._lookalike(failure):
-            return f"the same bug may now show as: {lookalike.title}"
+    def _obstacle(self, failure: FailureGroup) -> str:
         if self.control is None:
             return self.obstacle
         passes = self.new.passes(failure)
@@ -173,9 +175,14 @@ class VariantSearch:
             return f"only {passes} of {plural(len(self.new.outcomes), 'variant')} could be checked to the end"
         if self.control.has_valid_variant and not self.new.has_valid_variant:
             return "every variant was inconclusive"
-        if self._missing_passes(failure):
+        if self._needs_control(failure):
+            before = self.control.rate(failure)
             return f"{plural(passes, 'variant')} without it may be luck: on the recorded node, it occurred in {before}"
         return ""
+
+    def answer(self, failure: FailureGroup) -> Answer:
+        # A user cannot ask for more variants, and repeating the command gives the same ones.
+        return replace(judge_fix(self._evidence(failure)), runs_needed=0)
 
     def verdict(self, of_runs: Verdict) -> Verdict:
         """The answers decide, also if the replay itself is too short to be valid."""
@@ -187,7 +194,11 @@ class VariantSearch:
         known: list[FailureGroup] = []
         for series in self._series_of_new_node:
             for outcome in series.outcomes:
-                unknown = [group for group in outcome.groups if not any(is_same(each, group) for each in known)]
+                unknown = [
+                    group
+                    for group in restore_groups(outcome.unexpected)
+                    if not any(is_same(each, group) for each in known)
+                ]
                 if unknown:
                     known += unknown
                     yield variant(series.plan, outcome.number)

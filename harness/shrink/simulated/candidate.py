@@ -1,4 +1,4 @@
-"""A candidate of `shrink`: a trial that only has to tell whether it still shows a given failure."""
+"""A candidate of `shrink`: a run that only has to tell whether it still shows a given failure."""
 
 from __future__ import annotations
 
@@ -9,10 +9,11 @@ from math import inf
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.units import NS
+from raftstorm.harness.batch.simulation_task import SimulationTask
 from raftstorm.harness.nemesis.program import sleeps_s
 from raftstorm.harness.schedules import Script
-from raftstorm.harness.trials.trial import Trial, TrialOutcome
 from raftstorm.results.analysis.failure_signature import Failure
+from raftstorm.results.bugs.finished_run import FinishedRun
 
 MIN_SHARED_S: Final = 1.0
 """A shorter prefix is simulated in less time than a fork takes."""
@@ -42,13 +43,13 @@ class Prefix(NamedTuple):
 
 
 @dataclass(frozen=True, kw_only=True)
-class Candidate(Trial):
+class Candidate(SimulationTask):
     goal: Goal = field(default_factory=Goal)
     shared: Prefix | None = None
     """What its script has in common with those of the next candidates, if that is worth a checkpoint."""
 
 
-class CandidateOutcome(TrialOutcome, frozen=True, kw_only=True):
+class CandidateOutcome(FinishedRun, frozen=True, kw_only=True):
     """Its findings may be incomplete, and without any its verdict is unknown."""
 
     failed_after_s: float | None = None

@@ -15,22 +15,24 @@ import msgspec
 
 from raftstorm.checkers.history import decode
 from raftstorm.checkers.units import NS
-from raftstorm.checkers.verdict import Result, Verdict
+from raftstorm.checkers.verdict import Result
+from raftstorm.harness.batch.simulation_task import FINAL_READS
 from raftstorm.harness.checking.stored_run import simulation_result
 from raftstorm.harness.driver.recovery.final_restart import wants_final_restart
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.options.plan import create_plan
-from raftstorm.harness.run.in_memory_check import check_simulated
+from raftstorm.harness.run.in_memory_check import brief_verdict, check_simulated
 from raftstorm.harness.shrink.first_failure import SIMULATION, reproduces
 from raftstorm.harness.shrink.simulated.candidate import Candidate, CandidateOutcome
 from raftstorm.harness.simulation.simulate import Simulated, Simulation
-from raftstorm.harness.trials.trial import FINAL_READS, TrialOutcome, first_findings
+from raftstorm.results.analysis.same_failure import failures_in
+from raftstorm.results.bugs.finished_run import FinishedRun, Outcome
 
 
 class _Decided(BaseException):
     """Unwinds the simulation, past the handlers that turn errors into findings."""
 
-    def __init__(self, outcome: TrialOutcome) -> None:
+    def __init__(self, outcome: FinishedRun) -> None:
         self.outcome = outcome
 
 
@@ -41,7 +43,7 @@ class CandidateSimulation(Simulation):
         self._decided = False
         super().__init__(create_plan(candidate.experiment, candidate.script))
 
-    def decide(self) -> TrialOutcome:
+    def decide(self) -> FinishedRun:
         try:
             return self._outcome(self.run())
         except _Decided as decided:
@@ -80,12 +82,12 @@ class CandidateSimulation(Simulation):
     def _stop(self) -> None:
         self._end_with(self._outcome(self._collect()))
 
-    def _end_with(self, outcome: TrialOutcome) -> None:
+    def _end_with(self, outcome: FinishedRun) -> None:
         self._decided = True
         self._world.halt()  # errors while the remaining tasks are cancelled no longer matter
         raise _Decided(outcome)
 
-    def _outcome(self, simulated: Simulated) -> TrialOutcome:
+    def _outcome(self, simulated: Simulated) -> FinishedRun:
         if not self._violations:
             return self._create_outcome(simulated, check_simulated(simulated, decode(b"".join(simulated.history))))
         if not any(finding.rule in self._violations for finding in simulated.findings):
@@ -94,26 +96,26 @@ class CandidateSimulation(Simulation):
             simulated, [simulation_result({"findings": msgspec.to_builtins(simulated.findings)})]
         )
 
-    def _create_outcome(self, simulated: Simulated, results: list[Result]) -> TrialOutcome:
+    def _create_outcome(self, simulated: Simulated, results: list[Result]) -> FinishedRun:
         failed = any(result.anomalies for result in results)
-        findings = first_findings(results, simulated, decode(b"".join(simulated.history))) if failed else ()
+        failures = failures_in(brief_verdict(results, simulated, decode(b"".join(simulated.history)))) if failed else ()
         main_ns = next((phase["begin"] for phase in simulated.phases if phase["name"] == "main"), simulated.end)
         times_s = [(each.time - main_ns) / NS for each in simulated.findings if each.rule in self._violations]
         return CandidateOutcome(
             seed=simulated.experiment.seed or 0,
-            verdict=Verdict.INVALID if failed else Verdict.UNKNOWN,
-            findings=findings,
+            outcome=Outcome.INVALID if failed else Outcome.UNKNOWN,
+            failures=failures,
             virtual_s=round(simulated.end / NS, 3),
             digest=simulated.digest,
             failed_after_s=min(times_s, default=None),
         )
 
 
-def decide(candidate: Candidate, create: Callable[[Candidate], CandidateSimulation]) -> TrialOutcome:
+def decide(candidate: Candidate, create: Callable[[Candidate], CandidateSimulation]) -> FinishedRun:
     """Simulates a candidate. Raises BadInput if the node cannot be simulated; other errors go in the outcome."""
     try:
         return create(candidate).decide()
     except BadInput:
         raise
     except Exception:
-        return TrialOutcome(seed=candidate.experiment.seed or 0, verdict=Verdict.UNKNOWN, error=traceback.format_exc())
+        return FinishedRun(seed=candidate.experiment.seed or 0, outcome=Outcome.UNKNOWN, error=traceback.format_exc())

@@ -38,7 +38,7 @@ from raftstorm.harness.schedules import Script
 from raftstorm.harness.shrink.simulated.candidate import Candidate, Prefix, common_prefix
 from raftstorm.harness.shrink.simulated.candidate_simulation import CandidateSimulation, decide
 from raftstorm.harness.simulation.forking import fork
-from raftstorm.harness.trials.trial import TrialOutcome
+from raftstorm.results.bugs.finished_run import FinishedRun
 
 
 class _ScriptReader:
@@ -142,7 +142,7 @@ def _serve(connection: Connection, candidate: Candidate) -> NoReturn:
     checkpoint, status = os.getpid(), 1
     try:
         signal.signal(signal.SIGINT, signal.SIG_IGN)  # the worker decides when it stops
-        response: TrialOutcome | BadInput
+        response: FinishedRun | BadInput
         try:
             response = decide(candidate, partial(_CheckpointSimulation, connection))
         except BadInput as error:
@@ -179,7 +179,7 @@ class Checkpoint:
             and common_prefix(last.script, candidate.script).includes(self._read)
         )
 
-    def run(self, candidate: Candidate) -> TrialOutcome:
+    def run(self, candidate: Candidate) -> FinishedRun:
         """Raises BadInput or WorkerDied."""
         assert candidate.shared is not None
         self._last, self._read = candidate, Prefix(*map(max, self._read, candidate.shared))
@@ -193,7 +193,7 @@ class Checkpoint:
             raise WorkerDied from error
         if isinstance(response, BadInput):
             raise response
-        assert isinstance(response, TrialOutcome)
+        assert isinstance(response, FinishedRun)
         return response
 
     def close(self) -> None:
@@ -208,7 +208,7 @@ _current: list[Checkpoint] = []
 """This process's checkpoint, if it has one."""
 
 
-def resume(candidate: Candidate) -> TrialOutcome:
+def resume(candidate: Candidate) -> FinishedRun:
     """Runs a candidate from this process's checkpoint, which then advances to the end of the candidate's prefix."""
     if not (_current and _current[0].can_run(candidate)):
         discard()

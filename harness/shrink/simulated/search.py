@@ -22,36 +22,31 @@ from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import History, decode
 from raftstorm.checkers.shrinking import minimize
 from raftstorm.checkers.units import NS
-from raftstorm.checkers.verdict import Verdict, merge
 from raftstorm.harness import plugins
 from raftstorm.harness.batch.executors import Executor
 from raftstorm.harness.batch.pool import Pool
 from raftstorm.harness.batch.progress import BatchProgress
+from raftstorm.harness.batch.simulation_task import FINAL_READS, outcome_of_dead_worker
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.nemesis.trigger import is_triggered, simpler_steps
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.options.plan import Plan, node_names
 from raftstorm.harness.plugins.workload import owner
-from raftstorm.harness.run.in_memory_check import check_simulated
+from raftstorm.harness.run.finished_run import finished_run
+from raftstorm.harness.run.in_memory_check import brief_verdict, check_simulated
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.schedules.from_history import exact_script
 from raftstorm.harness.schedules.passes import with_details
 from raftstorm.harness.shrink.first_failure import SIMULATION
 from raftstorm.harness.shrink.simulated.candidate import Candidate, CandidateOutcome, Goal, worthwhile_prefix
 from raftstorm.harness.shrink.simulated.scripted_run import ScriptedRun, restrict_to_nodes, skip_start, truncate
-from raftstorm.harness.trials.totals import SearchTotals
-from raftstorm.harness.trials.trial import (
-    FINAL_READS,
-    TrialOutcome,
-    first_findings,
-    outcome_of_dead_worker,
-    unknown_reasons,
-)
 from raftstorm.results.analysis.failure_signature import Failure, ObservedFailure
 from raftstorm.results.analysis.likeness import (
     is_same,
 )
+from raftstorm.results.bugs.finished_run import FinishedRun, Outcome
+from raftstorm.results.bugs.totals import SearchTotals
 
 if TYPE_CHECKING:
     from raftstorm.harness.simulation.simulate import Simulated
@@ -97,15 +92,15 @@ def capture_failing_run(plan: Plan) -> FailingRun | None:
 
     simulated = simulate(plan)
     history = decode(b"".join(simulated.history))
-    results = check_simulated(simulated, history)
-    if merge(result.verdict for result in results) is not Verdict.INVALID:
-        if reasons := unknown_reasons(results):
+    run = finished_run(brief_verdict(check_simulated(simulated, history), simulated, history))
+    if run.outcome is not Outcome.INVALID:
+        if reasons := run.reasons:
             raise BadInput(
                 f"Only an invalid run can be shrunk, and this one is inconclusive: {reasons[0].rstrip('.')}."
             )
         return None
     begins_ns = _main_start(simulated)
-    failures = {finding.failure for finding in first_findings(results, simulated, history)}
+    failures = {finding.failure for finding in run.failures}
     unexpected = {failure for failure in failures if not failure.pattern}
     failures = unexpected or failures
     rules = {failure.rule for failure in failures}
@@ -153,7 +148,7 @@ def _main_start(simulated: Simulated) -> int:
 class Shrinker:
     """Searches for smaller scripted runs that still show at least one of `failures`."""
 
-    runner: Pool[Candidate, TrialOutcome]
+    runner: Pool[Candidate, FinishedRun]
     failures: frozenset[Failure]
     progress: BatchProgress = field(default_factory=BatchProgress)
     goal: Goal = field(default_factory=Goal)
@@ -284,11 +279,11 @@ class Shrinker:
         """Simulates scripted runs in parallel, and returns the index of the first that fails.
 
         After a failure, it starts no more but waits for the running ones, so the result does not depend on --jobs."""
-        failing: dict[int, tuple[Candidate, TrialOutcome]] = {}
+        failing: dict[int, tuple[Candidate, FinishedRun]] = {}
         until_failure = takewhile(lambda _: not failing, scripted_runs)
         for candidate, outcome in self.runner.run(self._untried(until_failure, base), self.progress.refresh):
             self.totals.add(outcome)
-            if any(self.is_original(finding) for finding in outcome.findings):
+            if any(self.is_original(finding) for finding in outcome.unexpected):
                 failing[candidate.number] = candidate, outcome
             elif outcome.error is None:
                 self._passed.add(_fingerprint(candidate.experiment, candidate.script))
@@ -391,7 +386,7 @@ def _fewer_nodes(scripted: ScriptedRun) -> Iterator[ScriptedRun]:
         yield from (fewer, *_timing_variants(fewer, ATTEMPTS_PER_SUBSET - 1, at_s=(0.0,)))
 
 
-def run_candidate(candidate: Candidate) -> TrialOutcome:
+def run_candidate(candidate: Candidate) -> FinishedRun:
     """Raises BadInput if the node cannot be simulated; other errors go in the outcome."""
     # The simulator must be imported after the node source is loaded.
     from raftstorm.harness.shrink.simulated.candidate_simulation import CandidateSimulation, decide
@@ -401,7 +396,7 @@ def run_candidate(candidate: Candidate) -> TrialOutcome:
 
 
 @contextmanager
-def candidate_runner(executor: Executor) -> Iterator[Pool[Candidate, TrialOutcome]]:
+def candidate_runner(executor: Executor) -> Iterator[Pool[Candidate, FinishedRun]]:
     """Provides a batch runner for candidates, and ends this process's checkpoint afterwards."""
     from raftstorm.harness.shrink.simulated.checkpoint import discard
 

@@ -16,15 +16,17 @@ from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.options.experiment import run_command
 from raftstorm.harness.options.loading import read_schedule
 from raftstorm.harness.options.plan import Plan, create_plan
+from raftstorm.harness.run.execute import store_simulation
 from raftstorm.harness.schedules import write_script
 from raftstorm.harness.shrink.replay.open_ended import unshrunk_options
 from raftstorm.harness.shrink.result import NotReproduced, create_result
 from raftstorm.harness.shrink.simulated.scripted_run import RunSize, ScriptedRun
 from raftstorm.harness.shrink.simulated.search import Shrinker, candidate_runner, capture_failing_run
-from raftstorm.harness.trials.trial import findings_in, store_simulation
 from raftstorm.results.analysis.failure_signature import ObservedFailure
+from raftstorm.results.analysis.same_failure import failures_in
 from raftstorm.results.nightly.artifacts import portable_path
 from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.stored_verdict import decode_verdict
 
 
 @dataclass(frozen=True)
@@ -72,7 +74,7 @@ def shrink_simulation(
             raise NotReproduced(source, why, shrinker.caveat)
         folder = create_result(source, results, name)
         verdict = _store(scripted, source, plan, folder)
-    finding = next(filter(shrinker.is_original, findings_in(verdict)), None)
+    finding = next(filter(shrinker.is_original, failures_in(decode_verdict(verdict))), None)
     if finding is None:
         raise CannotRun(f"The shrunk run in {folder.path} no longer shows the failure, although it did in memory.")
     return ShrunkSimulation(

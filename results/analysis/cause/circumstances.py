@@ -9,7 +9,7 @@ Most anomalies contain a `Miss`, whose fields are:
 
     write, written   an operation, and the time of its response
     reader           a later operation that did not see the write
-    sightings        the reads that did see it; `seen_after(time)` returns those that were sent after a time
+    observations        the reads that did see it; `seen_after(time)` returns those that were sent after a time
     is_lost          True if the checker found that the write never came back
 
 NEAR_NS (2 s) is how far apart related events may be, REPLICATION_NS (0.2 s) how long a write takes to reach all
@@ -205,7 +205,7 @@ def _lost_while_isolated(miss: Miss, evidence: Evidence) -> Circumstance | None:
     """Detects a write through a cut-off node that no other node ever showed, in a system whose leaders are unknown."""
     write, node = miss.write, miss.write.node or ""
     cut = evidence.isolation_at(node, write.done_ns)
-    if cut is None or evidence.leaderships or not miss.is_lost or any(read.node != node for read in miss.sightings):
+    if cut is None or evidence.leaderships or not miss.is_lost or any(read.node != node for read in miss.observations):
         return None
     claims = [*_write_claims(write, None), isolation_claim(node, cut, write.done_ns), _gone_claim(miss)]
     return Circumstance(ISOLATED_NODE, write, claims, [node], is_loss=True)
@@ -240,7 +240,7 @@ def _lost_in_crash(related: Related, miss: Miss, evidence: Evidence) -> Circumst
 def _nodes_that_held(miss: Miss, writer: str | None, gone_ns: int, evidence: Evidence) -> set[str | None]:
     """Returns the nodes whose crash would explain a miss. `writer` is the node that served the write."""
     reader = miss.reader.node
-    holders = {writer, *(read.node for read in miss.sightings if read.returned < miss.reader.invoked)}
+    holders = {writer, *(read.node for read in miss.observations if read.returned < miss.reader.invoked)}
     if miss.is_lost:
         return holders | {reader}
     if any(leader.node == reader for leader in last_leaders(gone_ns, evidence)):
@@ -259,7 +259,9 @@ def _may_have_rolled_back(crash: Fault, miss: Miss, read: Operation, evidence: E
     recovered_ns = crash.to_ns(evidence.end_ns) + NEAR_NS
     for begin, end in ((recovered_ns, read.done_ns), (miss.written, crash.from_ns)):
         if rollback := last_line([server], REPLACED_DATA, begin, end, evidence):
-            return all(final_server(sighting, evidence) != server for sighting in miss.seen_after(rollback.moment_ns))
+            return all(
+                final_server(observation, evidence) != server for observation in miss.seen_after(rollback.moment_ns)
+            )
     return False
 
 
@@ -296,7 +298,7 @@ def _restarted_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
     node = miss.reader.node
     recovered = node in _nodes_showing(miss, after_ns=miss.reader.invoke.time)
     faults = [fault for fault in _crashes_of(node, evidence) if recovered or fault.from_ns <= miss.written + NEAR_NS]
-    if not (miss.sightings or miss.by_index):  # nothing shows that a write after the restart ever took effect
+    if not (miss.observations or miss.by_index):  # nothing shows that a write after the restart ever took effect
         faults = [fault for fault in faults if miss.write.invoke.time <= fault.release(evidence.end_ns).earliest]
     return _read_just_after_fault(RESTARTED_NODE, "restarted", faults, miss, evidence)
 

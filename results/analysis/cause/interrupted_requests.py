@@ -42,7 +42,7 @@ def follow_request(
     """Describes the updates of an anomaly and the faults meanwhile. Returns None if nothing disturbed them."""
     miss = find_miss(kind, operations, evidence)
     # A write that a read has shown was processed completely, so no fault during its request explains the miss.
-    if not operations or (miss is not None and miss.sightings):
+    if not operations or (miss is not None and miss.observations):
         return None
     is_loss = miss is not None and miss.is_lost
     if kind in DUPLICATES:
@@ -70,7 +70,7 @@ def overlapping_update(miss: Miss, related: Related, evidence: Evidence) -> list
     write, quiet = miss.write, no_fault(miss.write.invoke.time, related.end_ns, evidence)
     updates = (op for op in evidence.on_key(write.key) if is_write(op) and op.outcome is EventType.OK and op != write)
     other = next((op for op in updates if op.invoked < write.returned and write.invoked < op.returned), None)
-    if other is None or miss.sightings or miss.by_index or not quiet or not write.node:
+    if other is None or miss.observations or miss.by_index or not quiet or not write.node:
         return []
     return [_describe_concurrent(*sorted((write, other), key=lambda op: op.invoked)), *quiet]
 

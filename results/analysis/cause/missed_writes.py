@@ -31,7 +31,7 @@ class Miss:
 
     write: Operation
     reader: Operation
-    sightings: Sequence[Operation] = ()
+    observations: Sequence[Operation] = ()
     """The reads that returned the written value, in order."""
     is_lost: bool = False
     by_index: bool = False
@@ -53,7 +53,7 @@ class Miss:
         return self.write.done_ns
 
     def seen_after(self, time: int) -> list[Operation]:
-        return [read for read in self.sightings if read.invoke.time > time]
+        return [read for read in self.observations if read.invoke.time > time]
 
 
 def find_miss(kind: str, operations: Sequence[Operation], evidence: Evidence) -> Miss | None:
@@ -65,8 +65,8 @@ def find_miss(kind: str, operations: Sequence[Operation], evidence: Evidence) ->
     for witness in earlier:
         if witness.key == reader.key and (write := _missed_write(kind, witness, reader, on_key)) is not None:
             write = _newest_missed(kind, write, reader, evidence)
-            sightings = [read for read in on_key if read.returned > write.invoked and shows(read, write)]
-            miss = Miss(write, reader, sightings, is_lost=kind == _LOST)
+            observations = [read for read in on_key if read.returned > write.invoked and shows(read, write)]
+            miss = Miss(write, reader, observations, is_lost=kind == _LOST)
             bounds = _disappearance(miss, evidence)
             return replace(miss, reader=reader if miss.is_lost else bounds[1], bounds=bounds)
     if reader.f in OBSERVING and (index := reader.log_index) is not None:
@@ -199,9 +199,11 @@ def _disappearance(miss: Miss, evidence: Evidence) -> tuple[Operation, Operation
 
     Their reads then do not count, unless they too went on missing it."""
     write, reader = miss.write, miss.reader
-    sightings = [read for read in miss.sightings if read.invoked < reader.invoked]
-    last = max([write, *(op for op in sightings if miss.is_lost or op.node == reader.node)], key=lambda op: op.invoked)
-    having = {read.node for read in sightings if read.invoked > last.invoked}
+    observations = [read for read in miss.observations if read.invoked < reader.invoked]
+    last = max(
+        [write, *(op for op in observations if miss.is_lost or op.node == reader.node)], key=lambda op: op.invoked
+    )
+    having = {read.node for read in observations if read.invoked > last.invoked}
     between = (op for op in evidence.on_key(reader.key) if last.returned < op.invoked < reader.invoked)
     later = (op for op in between if op.node not in having)
     lacking = [op for op in later if write.f in ADDITIONS and is_listing(op) and not shows(op, write)]
@@ -219,7 +221,7 @@ def is_gone(miss: Miss, evidence: Evidence) -> bool:
         return False
     if _shows_again(miss, evidence.on_key(reader.key)):
         return False
-    had_it = node == miss.write.node or any(read.node == node for read in miss.sightings)
+    had_it = node == miss.write.node or any(read.node == node for read in miss.observations)
     stops = evidence.during(miss.written, reader.invoke.time, crashes(evidence))
     had_time = reader.invoke.time - miss.written > NEAR_NS or any(fault.from_ns > miss.written for fault in stops)
     return had_time and (had_it or _is_served_by_leader(reader, evidence))

@@ -253,11 +253,11 @@ def _before_miss(miss: Miss, evidence: Evidence) -> Related:
     last_seen, first_missed = miss.last_correct, miss.first_wrong
     servers = possible_servers(first_missed, evidence)
     begin_ns = last_seen.invoke.time
-    if miss.is_lost and not miss.sightings:
+    if miss.is_lost and not miss.observations:
         begin_ns = min(attempts_at(miss.write, evidence)[0].invoke.time, _last_kept_ns(miss.write, evidence))
     elif _missed_a_replica(miss, evidence) or last_line(servers, REPLACED_DATA, miss.written, begin_ns, evidence):
         begin_ns = miss.write.invoke.time  # one server may have lost the write while another still returned it
-    if evidence.is_forwarded(miss.write) and not miss.sightings:
+    if evidence.is_forwarded(miss.write) and not miss.observations:
         servers = []  # any service may have dropped the request
     elif miss.is_lost:
         servers = [*servers_of(miss.write, evidence), *servers]
@@ -268,11 +268,11 @@ def _missed_a_replica(miss: Miss, evidence: Evidence) -> bool:
     """Returns True if only a node that took the write while it was cut off has shown it, or if nodes serve reads from
     copies of their own, and one of them never has."""
     writer = miss.write.node or ""
-    if evidence.isolation_at(writer, miss.written) and all(read.node == writer for read in miss.sightings):
+    if evidence.isolation_at(writer, miss.written) and all(read.node == writer for read in miss.observations):
         return True
     later = (op for op in evidence.on_key(miss.write.key) if op.invoked > miss.write.returned)
     readers = {op.node for op in later if op.invoke.read == "eventual" and op.outcome is EventType.OK}
-    return not evidence.is_forwarded(miss.write) and bool(readers - {read.node for read in miss.sightings})
+    return not evidence.is_forwarded(miss.write) and bool(readers - {read.node for read in miss.observations})
 
 
 def _last_kept_ns(lost: Operation, evidence: Evidence) -> int:

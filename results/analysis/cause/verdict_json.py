@@ -103,10 +103,10 @@ def _with_fate(anomaly: dict[str, Any], evidence: Evidence) -> dict[str, Any]:
         return anomaly
     if kind == "stale-read":
         details |= {NEVER_RETURNED: True} if is_gone(miss, shard) else {}
-    elif sightings := miss.seen_after(operations[-1].done_ns):
-        details["returned_ns"] = sightings[0].done_ns
+    elif observations := miss.seen_after(operations[-1].done_ns):
+        details["returned_ns"] = observations[0].done_ns
     text, last = anomaly.get("text"), miss.last_correct
-    is_overwritten = not any(op is miss.write or op in miss.sightings for op in operations)
+    is_overwritten = not any(op is miss.write or op in miss.observations for op in operations)
     if is_overwritten and last is not miss.write and LAST_CORRECT not in details:
         details[LAST_CORRECT] = last.invoked
         text = f"{text}. The key had later writes, and a read still returned {show(last.value, 40)} at "

@@ -1,6 +1,6 @@
-"""The records of failures that searches, nights and reproducers stored up to release 0.15.
+"""The records of failures that searches, nights and reproducers stored in earlier releases.
 
-Each function converts one record, and leaves a record of today as it is. They repeat a few rules of results/analysis/,
+Each function converts one record. They repeat a few rules of results/analysis/,
 as those were when the records were written, so that a later change of a rule does not change what old records mean.
 """
 
@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection
 from typing import Any, Final
+
+import msgspec
 
 from raftstorm.results.storage.migration.options import rename_options
 from raftstorm.results.storage.migration.promise_names import violated_promise
@@ -21,6 +23,7 @@ _HARSH_CLASSES: Final = ("disk fault", "power failure")
 _CLASSES: Final = (*_HARSH_CLASSES, NO_FAULT, "maintenance operation", _NETWORK_OR_PROCESS)
 _GENERAL_TERMS: Final = frozenset({*_CLASSES, "failover", "restart", "fault"}) - {NO_FAULT}
 _CRASH: Final = "nodes-keep-running"
+_CONDITIONS: Final = ("unknown", "withdrawn", "skipped_restart", "cut_power", "overtaken", "works_at_end", "read_mode")
 
 
 def convert_members(record: Record, **converters: Callable[[Record], Record]) -> Record:
@@ -141,3 +144,22 @@ def _consequences(primaries: dict[int, Record]) -> dict[int, int]:
 
 def _is_stall(failure: Record) -> bool:
     return failure.get("checker") == "simulation" and failure.get("kind") == "liveness"
+
+
+def convert_witness(witness: Record) -> Record:
+    """Returns the members of a finished run that 0.16 kept in a record of its own, or at the top of an attempt."""
+    return {
+        "fault_counts": witness.get("faults", {}),
+        "promises": witness.get("checked") or {},
+        "scenarios": witness.get("scenarios", []),
+        "form_coverage": {"tested": witness.get("forms", [])},
+        "witness": {name: witness[name] for name in _CONDITIONS if name in witness},
+    }
+
+
+def convert_labels(record: Record) -> Record:
+    """0.17 reworded one of the labels by which a search avoids episodes. They occur at several depths."""
+    converted: Record = msgspec.json.decode(
+        msgspec.json.encode(record).replace(b'"any strike when', b'"any action when')
+    )
+    return converted

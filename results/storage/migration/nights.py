@@ -6,17 +6,18 @@ A resumed night appends to the journals of the release that began it, so since f
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
 from typing import Final
 
 from raftstorm.results.storage.migration.failures import (
     NO_FAULT,
     Record,
+    convert_labels,
     convert_members,
     convert_needs,
     convert_observed,
     convert_short_schedule,
     convert_signature,
+    convert_witness,
     regroup,
 )
 from raftstorm.results.storage.migration.options import RENAMED_OPTIONS, rename_options
@@ -27,12 +28,8 @@ _FLAG: Final = re.compile(r"(?<= --)[a-z-]+")
 
 
 def _unchanged(record: Record) -> Record:
-    """Format 1 only added its number."""
+    """Format 1 only added its number, and format 3 changed only the entries of runs."""
     return record
-
-
-def _steps(to_format_2: Callable[[Record], Record]) -> tuple[Callable[[Record], Record], ...]:
-    return _unchanged, to_format_2
 
 
 def _convert_entry(entry: Record) -> Record:
@@ -69,12 +66,24 @@ def _with_suspected_trigger(observed: Record) -> Record:
     return observed if trigger in ("", NO_FAULT) else observed | {"suspected": True}
 
 
+def _to_finished_run(entry: Record) -> Record:
+    """Up to 0.16, a simulation recorded only the kinds of its faults, and a run on real nodes had a separate record."""
+    entry = convert_labels(entry) | {"fault_counts": dict.fromkeys(map(str, listing(entry.get("faults"))), 1)}
+    witness = mapping(entry.get("witness"))
+    if not witness:
+        return entry
+    done = convert_witness(witness)
+    if witness.get("checked") is None:  # its own `promises` were judged by earlier rules
+        done["witness"].setdefault("unknown", "its checks were not recorded")
+    return entry | {name: done[name] for name in ("fault_counts", "form_coverage", "witness")}
+
+
 def _convert_bisection(bisection: Record) -> Record:
     return convert_members(bisection, failure=convert_signature)
 
 
-ENTRY_STEPS: Final = _steps(_convert_entry)
-BISECTION_STEPS: Final = _steps(_convert_bisection)
+ENTRY_STEPS: Final = (_unchanged, _convert_entry, _to_finished_run)
+BISECTION_STEPS: Final = (_unchanged, _convert_bisection, _unchanged)
 FORMAT: Final = len(ENTRY_STEPS)
 
 

@@ -1,4 +1,4 @@
-"""The formats of a search's directory, and of a hunt's journal.
+"""The formats of a search's directory, of a hunt's journal, and of the journal of a reproducer's attempts.
 
 A resumed search appends to the journals of the release that began it, so since format 4 each line has its own number.
 """
@@ -16,30 +16,42 @@ from raftstorm.results.storage.migration.chain import apply_steps
 from raftstorm.results.storage.migration.failures import (
     Record,
     classes_of,
+    convert_labels,
     convert_members,
     convert_observed,
     convert_short_schedule,
     convert_signature,
+    convert_witness,
     regroup,
 )
 from raftstorm.results.storage.migration.options import rename_options
 from raftstorm.results.storage.migration.runs import Writer
 from raftstorm.results.storage.migration.simulations import migrate_simulator_options
 from raftstorm.results.storage.migration.verdicts import rule_from_text
-from raftstorm.results.storage.untrusted_values import mapping, plain
+from raftstorm.results.storage.untrusted_values import mapping, mappings, plain, whole
 
 _Words = tuple[str, ...]
+_Step = Callable[[Record], Record]
 
+_RENAMED_MEMBERS: Final = {
+    "verdict": "came",
+    "faults": "fault_counts",
+    "forms": "form_coverage",
+    "reach": "main_phase",
+    "wall_s": "seconds",
+}
 _BEFORE_LOG_QUOTE: Final = re.compile(r"(?<=\scontaining\s).*(?:It logged|Its log ends with): (?=\S)")
 
 
 def _unchanged(record: Record) -> Record:
-    """Format 1 added its number, 2 the options that vary between runs, and 3 searches of real nodes."""
+    """Format 1 added its number, 2 the options that vary between runs, and 3 searches of real nodes.
+
+    Format 5 changed only the record of a finished run, and a label."""
     return record
 
 
-def _steps(to_format_4: Callable[[Record], Record]) -> tuple[Callable[[Record], Record], ...]:
-    return _unchanged, _unchanged, _unchanged, to_format_4
+def _steps(to_format_4: _Step, to_format_5: _Step = _unchanged) -> tuple[_Step, ...]:
+    return _unchanged, _unchanged, _unchanged, to_format_4, to_format_5
 
 
 def _renamed(record: Record, old: str, new: str) -> Record:
@@ -141,6 +153,30 @@ def _convert_outcome(outcome: Record) -> Record:
     return outcome
 
 
+def _to_finished_run(line: Record) -> Record:
+    """Up to 0.16, searches and reproducers each had a record of their own. That of a reproducer had no number."""
+    if "sightings" in line:
+        return _attempt_to_finished_run(line)
+    run = {_RENAMED_MEMBERS.get(name, name): value for name, value in line.items() if value is not None}
+    if witness := mapping(line.get("witness")):
+        run["witness"] = convert_witness(witness)["witness"]
+    findings, expected = mappings(line.get("findings")), mappings(line.get("expected"))
+    last_group = max((whole(each.get("group")) or 0 for each in findings), default=0)
+    expected = [each | {"group": last_group + (whole(each.get("group")) or 1)} for each in expected]
+    return convert_labels(run | {"failures": findings + expected})
+
+
+def _attempt_to_finished_run(attempt: Record) -> Record:
+    failures = [each | {"group": number} for number, each in enumerate(mappings(attempt["sightings"]), start=1)]
+    return convert_witness(attempt) | {
+        "seed": 0,
+        "came": "invalid" if failures else "unknown" if attempt.get("unknown") else "valid",
+        "failures": failures,
+        "fingerprint": attempt.get("fingerprint"),
+        "fix": next(iter(mappings(attempt.get("fixes"))), None),
+    }
+
+
 def _convert_reduction(reduction: Record) -> Record:
     return convert_members(reduction, failure=convert_signature, schedule=convert_short_schedule)
 
@@ -163,10 +199,10 @@ def _convert_hunt_line(line: Record) -> Record:
 
 
 _SETTINGS_STEPS: Final = _steps(_convert_settings)
-OUTCOME_STEPS: Final = _steps(_convert_outcome)
-REDUCTION_STEPS: Final = _steps(_convert_reduction)
+RUN_STEPS: Final = _steps(_convert_outcome, _to_finished_run)
+REDUCTION_STEPS: Final = _steps(_convert_reduction, convert_labels)
 BUG_LIST_STEPS: Final = _steps(_convert_bug_list)
-HUNT_STEPS: Final = _steps(_convert_hunt_line)
+HUNT_STEPS: Final = _steps(_convert_hunt_line, partial(convert_members, outcome=_to_finished_run))
 FORMAT: Final = len(_SETTINGS_STEPS)
 
 

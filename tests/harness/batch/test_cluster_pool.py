@@ -16,11 +16,11 @@ from raftstorm.harness.batch.cluster_pool import ClusterPool
 from raftstorm.harness.batch.executors import WorkerDied
 from raftstorm.harness.batch.machine_load import ClusterLimit
 from raftstorm.harness.batch.mailbox import Aborted, ClusterCall, Finished, Mailbox, Order, TaskStatus
+from raftstorm.harness.batch.simulation_task import SimulationTask
 from raftstorm.harness.errors import BadInput, CannotRun, NameTaken, OutOfCapacity, PluginError, RaftstormError
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.plugins.backend import Cleanup
 from raftstorm.harness.run.interrupts import interrupt_count, interruptible
-from raftstorm.harness.trials.trial import Trial
 from raftstorm.results.storage import masking
 from raftstorm.results.storage.masking import Secrets
 from tests.harness.batch.fake_workers import FakeWorkers
@@ -47,7 +47,7 @@ class Workers(FakeWorkers):
 
     def run(self, count):
         with self.pool:
-            tasks = (Trial(LOCAL, number) for number in range(count))
+            tasks = (SimulationTask(LOCAL, number) for number in range(count))
             return {task.number: result for task, result in self.pool.run(tasks, self.tick)}
 
     def post(self, *statuses):
@@ -192,7 +192,7 @@ def test_a_task_posts_its_status_and_counts_an_order_once(tmp_path, order, expec
 
     interrupts = None
     with suppress(Aborted):
-        interrupts = ClusterCall(work, box)(Trial(LOCAL)).result
+        interrupts = ClusterCall(work, box)(SimulationTask(LOCAL)).result
     assert (interrupts, box.status()) == (expected, TaskStatus("main", ["slow disk"]))
 
 
@@ -206,7 +206,7 @@ def test_an_error_reaches_the_pool_in_a_form_that_it_can_rebuild(monkeypatch, er
 
     monkeypatch.setattr(plugins, "raised_by_plugin", lambda _: is_of_plugin)
     with pytest.raises(raised) as caught:
-        ClusterCall(fail)(Trial(LOCAL))
+        ClusterCall(fail)(SimulationTask(LOCAL))
     assert caught.type is raised
 
 
@@ -222,4 +222,4 @@ def test_an_error_has_no_secret_that_only_the_worker_knows(monkeypatch, error_ty
     monkeypatch.setattr(masking, "known_secrets", lambda: secrets)
     monkeypatch.setattr(plugins, "raised_by_plugin", lambda _: True)
     with pytest.raises(RaftstormError, match=r"with \[masked DB_PASSWORD\]"):
-        ClusterCall(fail)(Trial(LOCAL))
+        ClusterCall(fail)(SimulationTask(LOCAL))

@@ -23,7 +23,8 @@ from raftstorm.harness.backends.selection import load_backend
 from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.plugins.install_advice import install_command
 from raftstorm.harness.plugins.node.bundle import shipped_source
-from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, run_id
+from raftstorm.results.bugs.finished_run import RUN_LINES, Outcome
+from raftstorm.results.nightly.journal_entry import CellRun, run_id
 from raftstorm.results.nightly.reader import ENTRY_LINES, read_entries
 from tests.command import command
 from tests.harness.backends.compose.conftest import compose_installed  # noqa: F401 (a fixture)
@@ -141,7 +142,7 @@ def until(holds: Callable[[], bool], timeout_s: float = 120) -> None:
         time.sleep(0.05)
 
 
-def journal() -> list[JournalEntry]:
+def journal() -> list[CellRun]:
     return [
         ended for path in Path("results/nights").glob("2*/journal.jsonl") for ended in read_entries(path, ENTRY_LINES)
     ]
@@ -173,6 +174,27 @@ def test_killed_worker_neither_loses_nor_repeats_a_run(cluster: Cluster) -> None
     assert (run["options"]["node-source"], run["name"]) == ("our_node", folder.name)
     assert (folder / "report.html").exists()
     assert command("check", str(folder)) == 1
+
+
+@pytest.mark.slow
+@needs_dask
+@pytest.mark.usefixtures("in_tmp_path")
+def test_a_search_keeps_the_runs_that_it_had_finished_on_a_lost_machine(tmp_path: Path) -> None:
+    cell = (
+        'name = "s"\ncluster = "local"\nnodes = 3\nexplore = "5m"\ntime-limit = 4\nscenario = "none"\nnemesis = "pause"'
+    )
+    Path("night.toml").write_text(f"[[cell]]\n{cell}\n")
+    folder = tmp_path / "machine"
+    folder.mkdir()
+    with scheduler(folder) as address, worker(folder, address, "--no-nanny"), Path("output").open("wb") as output:
+        arguments = [sys.executable, "-m", "raftstorm", "nightly", "night.toml", "--workers", address]
+        process = subprocess.Popen(arguments, stdout=output, stderr=output)
+        until(lambda: process.poll() is not None or any(map(Path.read_text, folder.glob("*/*/*/*/trials.jsonl"))), 240)
+        time.sleep(3)
+    assert process.wait() == 3, Path("output").read_text()
+    [record] = LATEST.glob("search-*.jsonl")
+    assert read_entries(record, RUN_LINES)[0].main_phase.writes > 0
+    assert not [*LATEST.glob("runs/*-search")]
 
 
 @needs_dask

@@ -14,22 +14,22 @@ import pytest
 from raftstorm.harness.batch import executors
 from raftstorm.harness.batch.executors import ProcessExecutor, WorkerDied
 from raftstorm.harness.batch.pool import Pool
+from raftstorm.harness.batch.simulation_task import SimulationTask
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.run.interrupts import interruptible
-from raftstorm.harness.trials.trial import Trial
 from tests.paths import ROOT
 
 pytestmark = pytest.mark.processes
 
 OWNER = f"""
-from {__name__} import Experiment, ProcessExecutor, Trial, pid_or_crash, time
+from {__name__} import Experiment, ProcessExecutor, SimulationTask, pid_or_crash, time
 executor = ProcessExecutor(1)
-print(executor.submit(pid_or_crash, Trial(Experiment())).result(), flush=True)
+print(executor.submit(pid_or_crash, SimulationTask(Experiment())).result(), flush=True)
 time.sleep(60)
 """
 
 
-def pid_or_crash(trial: Trial) -> int:
+def pid_or_crash(trial: SimulationTask) -> int:
     if trial.number == 1:
         os._exit(1)
     return os.getpid()
@@ -38,12 +38,14 @@ def pid_or_crash(trial: Trial) -> int:
 def test_crashed_worker_loses_only_its_own_task() -> None:
     with ProcessExecutor(2) as executor:
         runner = Pool(executor, pid_or_crash, lambda trial, error: error)
-        results = {trial.number: result for trial, result in runner.run(Trial(Experiment(), n) for n in range(4))}
+        results = {
+            trial.number: result for trial, result in runner.run(SimulationTask(Experiment(), n) for n in range(4))
+        }
     assert isinstance(results.pop(1), WorkerDied)
     assert [isinstance(pid, int) and pid != os.getpid() for pid in results.values()] == [True] * 3
 
 
-def interrupt_twice_and_hang(trial: Trial) -> None:
+def interrupt_twice_and_hang(trial: SimulationTask) -> None:
     for number in (signal.SIGINT, signal.SIGTERM):
         os.kill(trial.number, number)
     time.sleep(60)
@@ -53,12 +55,12 @@ def test_the_second_interrupt_ends_a_worker_that_hangs(monkeypatch: pytest.Monke
     monkeypatch.setattr(executors, "ABORT_GRACE_S", 0.1)
     executor = ProcessExecutor(1)
     with suppress(KeyboardInterrupt), interruptible(print), executor:
-        future = executor.submit(interrupt_twice_and_hang, Trial(Experiment(), os.getpid()))
+        future = executor.submit(interrupt_twice_and_hang, SimulationTask(Experiment(), os.getpid()))
         [time.sleep(0.05) for _ in range(1200)]
     assert isinstance(future.exception(), WorkerDied)
 
 
-def hang_unless_first(trial: Trial) -> int:
+def hang_unless_first(trial: SimulationTask) -> int:
     time.sleep(60 * trial.number)
     return trial.number
 
@@ -68,7 +70,7 @@ def test_a_task_that_hangs_times_out_alone(monkeypatch: pytest.MonkeyPatch) -> N
     monkeypatch.setattr("raftstorm.harness.batch.pool.time_limit_s", lambda trial: 0 if trial.number else 600)
     with ProcessExecutor(1) as executor:
         pool = Pool(executor, hang_unless_first, lambda trial, error: str(error))
-        results = [result for _, result in pool.run(Trial(Experiment(), number) for number in (1, 0))]
+        results = [result for _, result in pool.run(SimulationTask(Experiment(), number) for number in (1, 0))]
     assert results == ["The run timed out after 0 s.", 0]
 
 
@@ -92,7 +94,7 @@ def test_workers_exit_with_their_parent() -> None:
         time.sleep(0.05)
 
 
-def terminate_fork_server(trial: Trial) -> bool:
+def terminate_fork_server(trial: SimulationTask) -> bool:
     os.kill(os.getppid(), signal.SIGTERM)
     time.sleep(0.2)
     return signal.SIGTERM in signal.pthread_sigmask(signal.SIG_BLOCK, [])

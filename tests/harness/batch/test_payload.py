@@ -14,7 +14,7 @@ from raftstorm.harness.nightly.runners import with_local_paths
 from raftstorm.harness.options.experiment import run_command
 from raftstorm.harness.options.plan import create_plan
 from raftstorm.harness.plugins.node.bundle import node_files, shipped_source
-from raftstorm.harness.trials.trial import store_simulation
+from raftstorm.harness.run.execute import store_simulation
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import RunFolder, create
 from tests.harness.search.helpers import experiment

@@ -4,8 +4,8 @@ import pytest
 
 from raftstorm.harness.batch.cluster_pool import ClusterPool
 from raftstorm.harness.batch.pool import time_limit_s
+from raftstorm.harness.batch.simulation_task import SimulationTask
 from raftstorm.harness.options.experiment import Experiment
-from raftstorm.harness.trials.trial import Trial
 from tests.command import command_output
 from tests.virtual_time import FakeSystem, Registers
 
@@ -22,7 +22,7 @@ SYSTEM = FakeSystem(Slow)
 
 
 def test_a_run_has_time_for_its_check():
-    assert time_limit_s(Trial(Experiment(cluster="local", check_timeout=7200))) > 7200
+    assert time_limit_s(SimulationTask(Experiment(cluster="local", check_timeout=7200))) > 7200
 
 
 @pytest.mark.virtual_time

@@ -20,9 +20,8 @@ from raftstorm.harness.nightly.matrix import Cell
 from raftstorm.harness.nightly.plan import Shard, plan_runs
 from raftstorm.harness.nightly.store import create_store, result_folders
 from raftstorm.harness.options.experiment import Experiment
-from raftstorm.harness.trials import trial
 from raftstorm.results.analysis.failure_signature import Failure, ObservedFailure
-from raftstorm.results.nightly.journal_entry import Outcome
+from raftstorm.results.bugs.finished_run import FinishedRun, Outcome
 from raftstorm.results.nightly.outputs import write_outputs
 from raftstorm.results.nightly.versions import commit_link
 from tests.harness.nightly.repository import LATEST, git
@@ -195,7 +194,7 @@ def test_a_search_record_continues_without_failures_and_stays_bounded(monkeypatc
         run.result_folder.mkdir(parents=True)
         verdicts = (Verdict.VALID, Verdict.INVALID, Verdict.UNKNOWN)
         search_record.save_record(
-            run, [trial.TrialOutcome(seed=10 * night + n, verdict=v) for n, v in enumerate(verdicts)]
+            run, [FinishedRun(seed=10 * night + n, outcome=Outcome(v)) for n, v in enumerate(verdicts)]
         )
         search_record.remove_older_records(run.result_folder)
     assert [(each.number, each.seed) for each in search_record.load_record(run)] == [(0, 22), (1, 30), (2, 32)]

@@ -13,8 +13,9 @@ from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.nightly.session import short_schedules
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.search.search_store import open_search
-from raftstorm.results.nightly.fix_detection import latest_period
-from raftstorm.results.nightly.journal_entry import Outcome, Revision
+from raftstorm.results.bugs.finished_run import FinishedRun, Outcome
+from raftstorm.results.nightly.failure_period import latest_period
+from raftstorm.results.nightly.journal_entry import Revision
 from raftstorm.results.storage import masking
 from raftstorm.results.storage.run_info import RunInfo
 from tests.harness.search.test_forms import needing
@@ -43,7 +44,7 @@ def test_a_search_cell_gets_its_secret_parameters(run, monkeypatch, tmp_path):
 @pytest.mark.parametrize("size", ["size=1", "size=2"])
 def test_shrinking_and_its_replays_get_the_secret_parameters(run, size, monkeypatch):
     stored = SimpleNamespace(path="failed", info=lambda: RunInfo(options={"param": [size, MASKED], "seed": 1}))
-    monkeypatch.setattr(shrinking, "main_failure", lambda _: SCHEDULE.sighting)
+    monkeypatch.setattr(shrinking, "main_failure", lambda _: SCHEDULE.observation)
     monkeypatch.setattr(shrinking, "shrink_in_worker", lambda *arguments: " ".join(arguments[-1]))
     progress = SimpleNamespace(time_left_s=lambda: 60)
     assert shrinking.find_short_schedule(stored, SCHEDULE.group, run, progress) == SECRET
@@ -67,7 +68,10 @@ def test_leaving_out_a_form_is_no_fix(schedule, forms, is_gone):
         run = PlannedRun(
             "c", 0, Experiment(seed=1, cluster="local"), tested=Revision(version=version), forms=frozenset(forms)
         )
-        return [replace(journal_entries._entry(run, outcome), number=n, seed=n) for n in range(5)]
+        return [
+            replace(journal_entries.entry_of(run, FinishedRun(seed=0, outcome=outcome)), number=n, seed=n)
+            for n in range(5)
+        ]
 
     failing = [replace(each, failures=SCHEDULE.group.evidence) for each in entries("1", "ab", Outcome.INVALID)]
     nights = [[*failing, replace(failing[0], schedule=schedule)], entries("2", forms, Outcome.VALID)]

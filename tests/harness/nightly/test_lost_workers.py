@@ -5,13 +5,11 @@ from pathlib import Path
 
 import pytest
 
-from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.batch.executors import InlineExecutor, ProcessExecutor, WorkerDied
 from raftstorm.harness.nightly import cell_run
 from raftstorm.harness.run.real import real_run
 from raftstorm.harness.search.real import run_search
-from raftstorm.harness.trials.trial import OUTCOME_LINES, TrialOutcome
-from raftstorm.results.nightly.journal_entry import Outcome
+from raftstorm.results.bugs.finished_run import RUN_LINES, FinishedRun, Outcome
 from raftstorm.results.nightly.reader import ENTRY_LINES, read_entries
 from tests.command import command_output
 from tests.harness.search.real import fake_sets
@@ -63,13 +61,13 @@ def test_the_next_night_continues_a_search_that_did_not_end(monkeypatch, ending)
     def search(space, store, *_, **__):
         with store.journal as journal:
             number = len([*journal.read()])
-            journal.append(TrialOutcome(number=number, seed=number, verdict=Verdict.VALID))
+            journal.append(FinishedRun(number=number, seed=number, outcome=Outcome.VALID))
         raise ending
 
     monkeypatch.setattr(run_search, "run_search", search)
     [entry] = night('explore = "1m"')
     assert (entry.outcome, entry.tries) == (Outcome.HARNESS, 2)
-    assert [len(read_entries(path, OUTCOME_LINES)) for path in LATEST.glob("search-*.jsonl")] == [2]
+    assert [len(read_entries(path, RUN_LINES)) for path in LATEST.glob("search-*.jsonl")] == [2]
     assert (LATEST / entry.search_page).exists()
     assert not [*LATEST.glob("runs/*-search")]
 

@@ -16,11 +16,12 @@ import pytest
 
 from raftstorm.harness.nightly import runners
 from raftstorm.harness.nightly.cell_run import execute_real_run
-from raftstorm.harness.nightly.journal_entries import RunResult
+from raftstorm.harness.nightly.journal_entries import TaskResult
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.run.progress import Display
 from raftstorm.results.analysis.rates import ENOUGH_FAILURES
-from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, run_id
+from raftstorm.results.bugs.finished_run import Outcome
+from raftstorm.results.nightly.journal_entry import CellRun, run_id
 from raftstorm.results.nightly.reader import ENTRY_LINES, read_entries
 from tests.command import command
 from tests.main_phase import extend_main_phase
@@ -62,12 +63,12 @@ def nightly(text: str, *options: str) -> int:
     return command("nightly", "night.toml", *options)
 
 
-def journal() -> list[JournalEntry]:
+def journal() -> list[CellRun]:
     (path,) = Path("results/nights").glob("2*/journal.jsonl")
     return read_entries(path, ENTRY_LINES)
 
 
-def execute_extended(run: PlannedRun, display: Display) -> RunResult:
+def execute_extended(run: PlannedRun, display: Display) -> TaskResult:
     extend_main_phase()  # in the worker process
     return execute_real_run(run, display)
 

@@ -18,9 +18,11 @@ from raftstorm.harness.nightly.config import Requirements, read_config
 from raftstorm.harness.nightly.journal_entries import verdict_entry
 from raftstorm.harness.nightly.plan import PlannedRun, Shard, plan_runs
 from raftstorm.results.analysis.failure_signature import Failure, ObservedFailure
-from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, Revision
+from raftstorm.results.bugs.finished_run import Outcome
+from raftstorm.results.nightly.journal_entry import CellRun, Revision
 from raftstorm.results.nightly.outputs import write_outputs
 from raftstorm.results.nightly.reader import read_result
+from raftstorm.results.storage.stored_verdict import decode_verdict
 from tests.command import command
 
 pytestmark = pytest.mark.usefixtures("in_tmp_path")
@@ -34,7 +36,7 @@ class ScriptedRunners:
         self.kinds: dict[tuple[str, int], list[str]] = {}
         self.started: list[tuple[str, int]] = []
 
-    def run(self, runs: Iterable[PlannedRun], *, simulated: bool) -> Iterator[tuple[PlannedRun, JournalEntry]]:
+    def run(self, runs: Iterable[PlannedRun], *, simulated: bool) -> Iterator[tuple[PlannedRun, CellRun]]:
         for run in runs:
             self.started.append((run.cell, run.number))
             anomalies = [
@@ -42,7 +44,7 @@ class ScriptedRunners:
                 for kind in self.kinds.get((run.cell, run.number), [])
             ]
             verdict = {"verdict": "invalid" if anomalies else "valid", "checkers": [], "anomalies": anomalies}
-            yield run, verdict_entry(replace(run, tested=Revision()), verdict)
+            yield run, verdict_entry(replace(run, tested=Revision()), decode_verdict(verdict))
 
 
 @pytest.fixture
@@ -100,7 +102,7 @@ def test_cell_ends_with_its_first_reproduction(runners, capsys) -> None:
 
 def test_outputs_lead_to_the_report_of_an_expected_failure() -> None:
     failure = Failure("raft", "", "election-safety", "two-leaders", "one-leader-a-term")
-    entry = JournalEntry(
+    entry = CellRun(
         cell="bug",
         number=0,
         seed=1,

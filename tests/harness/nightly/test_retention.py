@@ -9,7 +9,8 @@ import pytest
 
 from raftstorm.harness.nightly.config import Retention
 from raftstorm.harness.nightly.retention import remove_expired, remove_unfinished
-from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, Revision
+from raftstorm.results.bugs.finished_run import Outcome
+from raftstorm.results.nightly.journal_entry import CellRun, Revision
 from raftstorm.results.nightly.reader import JOURNAL
 from raftstorm.results.storage.comments import add_comment, read_comments
 from raftstorm.results.storage.store import RunFolder
@@ -18,9 +19,9 @@ from tests.results.nightly.fake_results import encode_entry
 NOW = datetime(2026, 12, 20, tzinfo=UTC)
 
 
-def entry(number: int, day: int, outcome: Outcome = Outcome.INVALID) -> JournalEntry:
+def entry(number: int, day: int, outcome: Outcome = Outcome.INVALID) -> CellRun:
     at = f"2026-12-{day:02}T00:00:00Z"
-    return JournalEntry(
+    return CellRun(
         cell="a",
         number=number,
         seed=1,

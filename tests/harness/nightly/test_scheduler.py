@@ -16,7 +16,8 @@ from raftstorm.harness.nightly.plan import PlannedRun, Shard, plan_runs
 from raftstorm.harness.nightly.scheduler import Scheduler
 from raftstorm.harness.nightly.store import NightlyStore, create_store
 from raftstorm.harness.options.experiment import Experiment
-from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome
+from raftstorm.results.bugs.finished_run import Outcome
+from raftstorm.results.nightly.journal_entry import CellRun
 
 
 class FakeRunners:
@@ -24,7 +25,7 @@ class FakeRunners:
         self._outcome_of = outcome_of
         self.started: list[tuple[str, int]] = []
 
-    def run(self, runs: Iterable[PlannedRun], *, simulated: bool) -> Iterator[tuple[PlannedRun, JournalEntry]]:
+    def run(self, runs: Iterable[PlannedRun], *, simulated: bool) -> Iterator[tuple[PlannedRun, CellRun]]:
         for run in runs:
             assert run.is_simulated is simulated
             self.started.append((run.cell, run.number))

@@ -48,7 +48,7 @@ def write_night_that_loses_without_faults(monkeypatch, heading):
 
 
 def test_a_reduced_bug_has_the_title_and_trigger_of_the_search_and_is_known_to_the_next(monkeypatch, capsys):
-    monkeypatch.setattr(reduction, "WRONG_DATA_TRIAL_S", 1.0)
+    monkeypatch.setattr(reduction, "WRONG_DATA_ATTEMPT_S", 1.0)
     monkeypatch.setattr(candidate, "GAP_S", 0.4)
     shutil.copy(fake_sets.__file__, "system.py")
     Path("search.toml").write_text(SEARCH)

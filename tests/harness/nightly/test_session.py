@@ -21,7 +21,7 @@ from raftstorm.harness.nightly.plan import Shard, plan_runs
 from raftstorm.harness.nightly.store import create_store, result_folders
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.results.analysis.failure_signature import Failure, ObservedFailure
-from raftstorm.results.nightly.journal_entry import Outcome
+from raftstorm.results.bugs.finished_run import Outcome
 from raftstorm.results.nightly.outputs import write_outputs
 from tests.harness.nightly.repository import LATEST, commit, git
 

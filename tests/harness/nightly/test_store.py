@@ -11,14 +11,15 @@ import pytest
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.nightly.plan import Shard
 from raftstorm.harness.nightly.store import create_store, read_manifest, result_folders, resume_store
-from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, Revision
+from raftstorm.results.bugs.finished_run import Outcome
+from raftstorm.results.nightly.journal_entry import CellRun, Revision
 from raftstorm.results.nightly.reader import JOURNAL
 
 ALL = Shard()
 
 
-def entry(number: int, at: str = "2026-12-02T22:00:10Z") -> JournalEntry:
-    return JournalEntry(
+def entry(number: int, at: str = "2026-12-02T22:00:10Z") -> CellRun:
+    return CellRun(
         cell="a",
         number=number,
         seed=1,

@@ -3,9 +3,9 @@
 import msgspec
 import pytest
 
+from raftstorm.harness.batch.simulation_task import DEFAULTS
 from raftstorm.harness.node_coverage.aim import Aim, TracedRun, choices_of
 from raftstorm.harness.run.planning import build_experiment
-from raftstorm.harness.trials.trial import DEFAULTS
 
 PLACE = ("replica/expiry.py", 10)
 

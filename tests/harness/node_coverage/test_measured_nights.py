@@ -8,8 +8,8 @@ import msgspec
 import pytest
 
 from raftstorm.harness import node_loader
+from raftstorm.harness.batch.simulation_task import DEFAULTS, SimulationTask, run_simulation
 from raftstorm.harness.run.planning import build_experiment
-from raftstorm.harness.trials.trial import DEFAULTS, Trial, run_trial
 from raftstorm.results.analysis.change_coverage import Base, ChangeCoverage, ChangedLine, Execution, combine
 from raftstorm.results.analysis.same_failure import failure_groups
 from raftstorm.results.storage.store import RunFolder
@@ -97,7 +97,7 @@ def test_tracing_does_not_alter_a_simulation():
     create_repository()
     experiment = build_experiment(DEFAULTS, {"node-source": "node", "seed": 5, "nodes": 3, "time-limit": 3.0})
     with node_loader.use_node_source(experiment):
-        plain, traced = (run_trial(Trial(experiment, is_traced=each)) for each in (False, True))
+        plain, traced = (run_simulation(SimulationTask(experiment, is_traced=each)) for each in (False, True))
     assert plain.digest == traced.digest != ""
     assert plain.trace is msgspec.UNSET
     assert traced.trace.checked_arcs["replica/requests.py"] < traced.trace.arcs["replica/requests.py"]

@@ -6,9 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from raftstorm.harness.trials.witnesses import needs_of, witness_of
-from raftstorm.results.analysis.fix_evidence import missing_evidence
-from raftstorm.results.analysis.same_failure import sightings_in
+from raftstorm.harness.run.finished_run import finished_run
+from raftstorm.harness.shrink.replay.baselines import baseline_of
+from raftstorm.results.analysis.same_failure import observations_in
+from raftstorm.results.bugs.baseline import missing_evidence
 from raftstorm.results.nightly.reader import ENTRY_LINES, read_entries
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import decode_verdict
@@ -122,18 +123,14 @@ def test_a_kill_is_no_evidence_against_a_failure_that_a_power_loss_has_shown(mon
     options = NEVER_SYNCS, "--nemesis=pause", "--final-restart"
     use_faulty_disks(monkeypatch)
     failed = verdict_of(*RUN, *options)[1]
-    needs = needs_of(
-        next(iter(sightings_in(decode_verdict(failed)))),
-        decode_verdict(failed),
-        witness_of(decode_verdict(failed), FOLDER),
-    )
+    needs = baseline_of(next(iter(observations_in(decode_verdict(failed)))), FOLDER)
     for name, more, missing in (
         ("killed", "--no-final-power-loss", "the final restart did not cut the power"),
         ("fixed", "--param=quirk=none", ""),
     ):
         verdict = verdict_of(*RUN, *options, more, f"--name={name}")[1]
         assert (
-            missing_evidence(needs, witness_of(decode_verdict(verdict), RunFolder(Path("results/runs", name))))
+            missing_evidence(needs, finished_run(decode_verdict(verdict), RunFolder(Path("results/runs", name))))
             == missing
         )
 

@@ -22,8 +22,8 @@ from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.scenarios.catalog import SCENARIOS, SWEEPS
 from raftstorm.harness.search.real import reduction
 from raftstorm.harness.search.real.scenario_runs import PER_RUN, SHARE, Budget, plan_scenario_run
-from raftstorm.harness.trials.space import read_space
-from raftstorm.harness.trials.trial import TrialOutcome
+from raftstorm.harness.search.real.space import read_space
+from raftstorm.results.bugs.finished_run import FinishedRun, Outcome
 from raftstorm.scenarios import NotReached, Stage
 from tests.command import command_output
 from tests.harness.scenarios import lease_textbook
@@ -110,11 +110,11 @@ def test_a_search_plays_every_scenario_first_and_then_gives_them_their_share():
     finished = []
     runs = round(2.5 * first_pass / SHARE)  # enough for a second pass
     for number in range(runs):
-        trial = plan_scenario_run(space, number, number, finished, [], Budget())
-        names = trial.choices["scenario"] if trial else ()
+        task = plan_scenario_run(space, number, number, finished, [], Budget())
+        names = task.choices["scenario"] if task else ()
         plays = [Play(name, Ending.VIOLATED if name == "figure-8" else Ending.PASSED) for name in names]
         run = {"number": number, "seed": number, "verdict": Verdict.VALID, "wall_s": 30.0}
-        finished.append(TrialOutcome(**run, choices=trial.choices if trial else {}, scenarios=tuple(plays)))
+        finished.append(FinishedRun(**run, choices=task.choices if task else {}, scenarios=tuple(plays)))
     assert [play.name for run in finished[:first_pass] for play in run.scenarios] == [*SCENARIOS]
     assert not finished[first_pass].scenarios
     assert {play.name for run in finished[first_pass:] for play in run.scenarios} == {*SCENARIOS} - {"figure-8"}
@@ -125,16 +125,16 @@ def test_a_search_plays_every_scenario_first_and_then_gives_them_their_share():
 def test_a_search_gives_the_scenarios_about_locks_their_workload():
     with lease_textbook.with_clocks():
         given = {"system": lease_textbook.__file__, "cluster": "local", "scenario": ["expiry"]}
-        trial = plan_scenario_run(read_space(given)[0], 0, 0, [], [], Budget())
-    assert "leases" in trial.choices["workload"]
+        task = plan_scenario_run(read_space(given)[0], 0, 0, [], [], Budget())
+    assert "leases" in task.choices["workload"]
 
 
 @pytest.mark.parametrize(("run_s", "runs"), [(30, 5), (50, 3), (75, 2)])
 def test_the_first_pass_takes_about_half_of_a_search_of_five_minutes(run_s, runs):
     space, _ = read_space({"system": SYSTEM[1], "cluster": "local"})
     finished = []
-    while trial := plan_scenario_run(space, 0, 0, finished, [], Budget(300 - run_s * len(finished))):
-        finished.append(TrialOutcome(number=0, seed=0, verdict=Verdict.VALID, wall_s=run_s, choices=trial.choices))
+    while task := plan_scenario_run(space, 0, 0, finished, [], Budget(300 - run_s * len(finished))):
+        finished.append(FinishedRun(number=0, seed=0, outcome=Outcome.VALID, seconds=run_s, choices=task.choices))
     assert len(finished) == runs
 
 
@@ -142,10 +142,10 @@ def test_the_first_pass_takes_about_half_of_a_search_of_five_minutes(run_s, runs
 def test_the_first_pass_counts_the_time_of_runs_in_progress(used_s, goes_on):
     space, _ = read_space({"system": SYSTEM[1], "cluster": "local"})
     first = plan_scenario_run(space, 0, 0, [], [], Budget())
-    finished = [TrialOutcome(number=0, seed=0, verdict=Verdict.VALID, wall_s=30, choices=first.choices)]
+    finished = [FinishedRun(number=0, seed=0, outcome=Outcome.VALID, seconds=30, choices=first.choices)]
     running = [plan_scenario_run(space, 1, 1, finished, [], Budget())]
-    trial = plan_scenario_run(space, 2, 2, finished, running, Budget(300 - used_s, used_s, jobs=4))
-    assert (trial is not None) == goes_on
+    task = plan_scenario_run(space, 2, 2, finished, running, Budget(300 - used_s, used_s, jobs=4))
+    assert (task is not None) == goes_on
 
 
 @pytest.mark.parametrize("given", [{"scenario": ["none"]}, {"nemesis": ["kill"]}, {"nodes": 2}])

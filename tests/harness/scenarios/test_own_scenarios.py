@@ -14,7 +14,7 @@ from raftstorm import scenarios
 from raftstorm.harness.nightly.config import read_config
 from raftstorm.harness.run.planning import read_plan
 from raftstorm.harness.scenarios.catalog import SCENARIOS
-from raftstorm.harness.trials.space import read_space
+from raftstorm.harness.search.real.space import read_space
 from tests.command import command_output
 from tests.paths import manual_page
 

@@ -15,29 +15,27 @@ import click
 import pytest
 from msgspec.structs import replace
 
-from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.cli.explore import _report
 from raftstorm.harness.cli.search_session import RealSession
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.nightly.search_entries import kept_runs
 from raftstorm.harness.nightly.search_run import _store_kept_runs
 from raftstorm.harness.options.experiment import Experiment
-from raftstorm.harness.schedules import Script, from_timetable
-from raftstorm.harness.search.bugs import Reduction
+from raftstorm.harness.run.finished_run import finished_run
+from raftstorm.harness.schedules import from_timetable
 from raftstorm.harness.search.explorer import Explorer
 from raftstorm.harness.search.real.short_schedule import short_schedule_of
 from raftstorm.harness.search.search_store import SearchSettings, create_search
 from raftstorm.harness.serve.run_store import RunStore
 from raftstorm.harness.serve.server import application
+from raftstorm.harness.shrink.real.attempt import Attempt, Target
 from raftstorm.harness.shrink.real.candidate import Schedule
 from raftstorm.harness.shrink.real.search import Shrunk
-from raftstorm.harness.shrink.real.trials import FinishedTrial, Target
-from raftstorm.harness.trials.occurrences import occurrences_in
-from raftstorm.harness.trials.real_findings import real_findings
-from raftstorm.harness.trials.trial import TrialOutcome
 from raftstorm.results.analysis.expected_patterns import matching_pattern
 from raftstorm.results.analysis.rates import Rate
 from raftstorm.results.analysis.same_failure import signatures
+from raftstorm.results.bugs.bug_list import Reduction
+from raftstorm.results.bugs.occurrences import occurrences_in
 from raftstorm.results.nightly.journal_entry import Revision
 from raftstorm.results.nightly.reader import ENTRY_LINES, JOURNAL
 from raftstorm.results.storage.run_info import RunInfo
@@ -85,15 +83,7 @@ def verdict_of(anomalies, patterns):
 
 
 def outcome_of(number, verdict):
-    findings = real_findings(Script(), verdict, [])
-    unexpected = tuple(each for each in findings if not each.failure.pattern)
-    return TrialOutcome(
-        number=number,
-        seed=number,
-        verdict=Verdict.INVALID if unexpected else Verdict.VALID,
-        findings=unexpected,
-        expected=tuple(each for each in findings if each.failure.pattern),
-    )
+    return replace(finished_run(decode_verdict(verdict)), number=number, seed=number)
 
 
 def store_run(path, verdict, **options):
@@ -104,21 +94,20 @@ def store_run(path, verdict, **options):
 
 
 def _reduction(rng, source, verdicts, store, number):
-    """`verdicts` are those of the trials. The reduction finds a schedule if one of them shows the failure."""
+    """`verdicts` are those of the attempts. The reduction finds a schedule if one of them shows the failure."""
     reduction = Reduction(
         source=source.outcome.number, failure=source.failure, trigger=source.key.trigger, used_forms=source.forms
     )
     schedule = Schedule(from_timetable((span(1, 2, "kill", "all"),) * rng.randint(0, 1)), 5.0, False)
     path, outcomes = store.folder / f"reduced/{number}/trial-1", [*map(outcome_of, range(9), verdicts)]
-    trials = [
-        FinishedTrial(each.number, schedule, path, each, Target(source.sighting).reproductions(each))
-        for each in outcomes
+    attempts = [
+        Attempt(each.number, schedule, path, each, Target(source.observation).reproductions(each)) for each in outcomes
     ]
-    failing = [trial for trial in trials if trial.reproductions]
+    failing = [attempt for attempt in attempts if attempt.reproductions]
     if not failing:
-        return replace(reduction, trials=len(trials))
+        return replace(reduction, attempts=len(attempts))
     needed = failing[0].reproductions[0].forms[: rng.randint(0, 2)]
-    shrunk = Shrunk(schedule, Rate(len(failing), len(trials)), failing[0], trials, rng.random() < 0.2, 1, needed)
+    shrunk = Shrunk(schedule, Rate(len(failing), len(attempts)), failing[0], attempts, rng.random() < 0.2, 1, needed)
     store_run(path, verdicts[failing[0].number])
     return replace(reduction, schedule=short_schedule_of(source, shrunk), run=f"reduced/{number}/trial-1")
 

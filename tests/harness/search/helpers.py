@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.batch.simulation_task import DEFAULTS, SimulationTask, run_simulation
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.run.planning import build_experiment
-from raftstorm.harness.trials.trial import DEFAULTS, Trial, TrialOutcome, run_trial
-from tests.harness.trials.findings import finding_of
+from raftstorm.results.bugs.finished_run import FinishedRun, Outcome
+from tests.results.bugs.findings import finding_of
 
 BUGGY: Final = {"bug": "short-majority"}
 """Two votes out of five elect a leader, which most seeds expose."""
@@ -25,23 +25,23 @@ def experiment(**options: Any) -> Experiment:
     )
 
 
-def first_finding(**options: Any) -> tuple[Experiment, TrialOutcome]:
+def first_finding(**options: Any) -> tuple[Experiment, FinishedRun]:
     """The first seed that fails."""
     for seed in range(1, MAX_SEEDS):
         tried = experiment(seed=seed, **options)
-        outcome = run_trial(Trial(tried))
+        outcome = run_simulation(SimulationTask(tried))
         assert outcome.error is None
-        if outcome.findings:
+        if outcome.unexpected:
             return tried, outcome
     raise AssertionError(f"{options} is not found in {MAX_SEEDS} seeds")
 
 
-def outcome(seed: int = 1, *, found: bool = False, states: tuple[int, ...] = (), **facts: Any) -> TrialOutcome:
+def outcome(seed: int = 1, *, found: bool = False, states: tuple[int, ...] = (), **facts: Any) -> FinishedRun:
     """State number s is reached at s seconds."""
-    return TrialOutcome(
+    return FinishedRun(
         seed=seed,
-        verdict=Verdict.INVALID if found else Verdict.VALID,
-        findings=(FOUND,) if found else (),
+        outcome=Outcome.INVALID if found else Outcome.VALID,
+        failures=(FOUND,) if found else (),
         virtual_s=20.0,
         cpu_s=0.5,
         states=tuple((state, float(state)) for state in states),

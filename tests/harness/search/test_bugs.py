@@ -11,28 +11,29 @@ import msgspec
 import pytest
 
 from raftstorm.checkers.limits import Limit
-from raftstorm.checkers.verdict import Verdict
-from raftstorm.harness.nightly.search_entries import entry_of, kept_runs
+from raftstorm.harness.nightly.search_entries import kept_runs, only_its_failures
 from raftstorm.harness.search import bug_entries as stored_list
 from raftstorm.harness.search.bug_entries import bug_entries, headings_of, list_lines
-from raftstorm.harness.search.bugs import Reduction, list_bugs, waiting_for_reduction
-from raftstorm.harness.search.real.retrial import _bugs_to_try
+from raftstorm.harness.search.real.earlier_bugs import _bugs_to_try
+from raftstorm.harness.search.real.reduction_queue import waiting_for_reduction
 from raftstorm.harness.search.search_page import render_search_page, write_search_page
 from raftstorm.harness.search.search_store import EarlierBug, SearchSettings, create_search, open_search
 from raftstorm.harness.serve.failure_pages import _searched_bugs
-from raftstorm.harness.trials.occurrences import occurrences_in
-from raftstorm.harness.trials.trial import TrialOutcome
 from raftstorm.results.analysis.expected_patterns import matching_pattern
 from raftstorm.results.analysis.failure_signature import DELETED_VALUE, ObservedFailure
 from raftstorm.results.analysis.triggers import UNKNOWN, class_of, classes_in, harshest_class
+from raftstorm.results.bugs.bug_list import Reduction, ranked_bugs
+from raftstorm.results.bugs.finished_run import FinishedRun, Outcome
+from raftstorm.results.bugs.occurrences import occurrences_in
+from raftstorm.results.bugs.short_schedule import ShortSchedule
 from raftstorm.results.nightly import journal_entry
 from raftstorm.results.nightly.comparison import compare_results
-from raftstorm.results.nightly.journal_entry import JournalEntry, Revision, ShortSchedule
+from raftstorm.results.nightly.journal_entry import CellRun, Revision
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.text_summary import headings, render_text
 from tests.browser import opened
-from tests.harness.trials.findings import finding_of
 from tests.paths import ROOT
+from tests.results.bugs.findings import finding_of
 
 CRASH = {"checker": "server-exits", "kind": "node-failed", "rule": "nodes-keep-running"}
 SYMPTOMS = {
@@ -78,7 +79,7 @@ def outcome(number, failures):
     for group, failure in enumerate(failures, start=1):
         records = failure if isinstance(failure, list) else [failure]
         findings += [msgspec.structs.replace(each, group=group) for each in records]
-    return TrialOutcome(number=number, seed=number, verdict=Verdict.INVALID, findings=tuple(findings))
+    return FinishedRun(number=number, seed=number, outcome=Outcome.INVALID, failures=tuple(findings))
 
 
 def runs(*descriptions):
@@ -96,13 +97,13 @@ def reduced(name, after, *, source=0, rate=(2, 2), recipe="isolate", strict=Fals
     schedule = ShortSchedule(
         failure=failure, text="", options={}, size="", failed=rate[0], runs=rate[1], recipe=recipe,
         circumstances=AFTER[after], symptoms=symptoms, needs_strict_power=strict,
-        sighting=ObservedFailure(classified, classes=classes_in(AFTER[after])),
+        observation=ObservedFailure(classified, classes=classes_in(AFTER[after])),
     )  # fmt: skip
     return Reduction(source=source, failure=failure, schedule=schedule)
 
 
 def attempt(name, source, after="cut"):
-    return Reduction(source=source, failure=finding(name).failure, trials=3, trigger=class_of(AFTER[after]))
+    return Reduction(source=source, failure=finding(name).failure, attempts=3, trigger=class_of(AFTER[after]))
 
 
 def listing(outcomes, reductions=()):
@@ -110,7 +111,7 @@ def listing(outcomes, reductions=()):
         names = "+".join(dict.fromkeys(each.group.text for each in bug.occurrences))
         return f"{names}/{SHORT.get(bug.failure.trigger, '?')}:{len(bug.outcomes)}"
 
-    return " ".join(map(describe, list_bugs(outcomes, reductions)))
+    return " ".join(map(describe, ranked_bugs(outcomes, reductions)))
 
 
 @pytest.mark.parametrize(
@@ -157,8 +158,8 @@ def test_a_run_counts_for_the_scenario_that_was_measured_for_it():
 
 def test_a_deleted_value_that_returns_is_a_symptom_of_its_own():
     stale, other = runs("stale/cut", "stale/cut")
-    deleted = as_deleted_value(other.findings[0])
-    bugs = list_bugs([stale, msgspec.structs.replace(other, findings=(*other.findings, deleted))])
+    deleted = as_deleted_value(other.unexpected[0])
+    bugs = ranked_bugs([stale, msgspec.structs.replace(other, failures=(*other.unexpected, deleted))])
     assert [bug.failure.kind for bug in bugs] == [DELETED_VALUE, "stale-read"]
 
 
@@ -171,7 +172,7 @@ def test_bugs_with_a_schedule_come_first_and_then_harm_and_trigger_decide():
 
 def test_the_most_reliable_schedule_has_the_highest_rate_and_then_the_most_runs():
     rates = [(2, 4), (2, 2), (0, 0), (3, 3), (4, 5)]
-    [bug] = list_bugs(runs("lost/cut"), [reduced("lost", "cut", rate=rate) for rate in rates])
+    [bug] = ranked_bugs(runs("lost/cut"), [reduced("lost", "cut", rate=rate) for rate in rates])
     assert [(each.schedule.failed, each.schedule.runs) for each in bug.reductions[:3]] == [(3, 3), (2, 2), (4, 5)]
 
 
@@ -215,7 +216,7 @@ def random_journals(seed):
     reductions = []
     for number in range(rng.randint(0, 5)):
         source = rng.choice(outcomes)
-        name = rng.choice(source.findings).text
+        name = rng.choice(source.unexpected).text
         shares = {each: rng.choice((0.2, 0.5, 1.0)) for each in rng.sample(names, 2) if each != name}
         rate = rng.choice([(2, 2), (2, 4), (4, 5), (0, 0)])
         found = reduced(name, rng.choice(afters[:-1]), source=source.number, rate=rate, recipe=f"r{number}", **shares)
@@ -241,7 +242,7 @@ def identity(occurrence):
 @pytest.mark.parametrize("seed", range(3))
 def test_every_failure_is_in_exactly_one_entry_and_classes_are_never_merged(seed):
     for outcomes, reductions in map(random_journals, range(100 * seed, 100 * seed + 100)):
-        bugs = list_bugs(outcomes, reductions)
+        bugs = ranked_bugs(outcomes, reductions)
         listed = Counter(identity(each) for bug in bugs for each in bug.occurrences)
         assert listed == Counter(map(identity, occurrences_in(outcomes)))
         for bug in bugs:
@@ -267,9 +268,9 @@ def night_of(store, outcomes):
 
 def comparison_of(store, outcomes):
     invalid = journal_entry.Outcome.INVALID
-    run = JournalEntry(cell="c", number=0, seed=0, backend="docker", outcome=invalid, tested=Revision(system="it"))
+    run = CellRun(cell="c", number=0, seed=0, backend="docker", outcome=invalid, tested=Revision(system="it"))
     kept = enumerate(kept_runs(store, outcomes))
-    entries = tuple(entry_of(each, msgspec.structs.replace(run, number=number)) for number, each in kept)
+    entries = tuple(only_its_failures(each, msgspec.structs.replace(run, number=number)) for number, each in kept)
     return compare_results(NightlyResult(Path(), entries), [], ())
 
 
@@ -278,7 +279,7 @@ def test_all_four_views_show_the_stored_entries(seed, tmp_path, monkeypatch):
     outcomes, reductions = random_journals(seed)
     store = stored(tmp_path, outcomes, reductions)
     entries = bug_entries(store, outcomes, save=True)
-    monkeypatch.setattr(stored_list, "list_bugs", lambda *_: pytest.fail("a view has grouped the failures again"))
+    monkeypatch.setattr(stored_list, "ranked_bugs", lambda *_: pytest.fail("a view has grouped the failures again"))
     expected = [(entry.group.title, entry.trigger, len(entry.seeds), entry.patterns) for entry in entries]
     names = [entry.name for heading in headings_of(entries) for entry in (heading.example, *heading.further)]
 
@@ -298,7 +299,7 @@ def test_all_four_views_show_the_stored_entries(seed, tmp_path, monkeypatch):
 def test_a_pattern_covers_its_own_entry_and_names_any_other_that_it_covers(seed, tmp_path):
     outcomes, reductions = random_journals(seed)
     store = stored(tmp_path, outcomes, reductions)
-    entries, bugs = bug_entries(store, outcomes), list_bugs(outcomes, reductions)
+    entries, bugs = bug_entries(store, outcomes), ranked_bugs(outcomes, reductions)
     night = {each.group.title: each for each in night_of(store, outcomes)}
     for entry in entries:
         for number, bug in enumerate(bugs, start=1):
@@ -422,7 +423,7 @@ def test_bugs_are_compared_with_those_of_the_last_search(tmp_path):
         for each in outcomes:
             journal.append(each)
         for after in ("cut", "power"):
-            earlier.append(EarlierBug("monday", [reduced("lost", after).schedule.sighting], passed=3))
+            earlier.append(EarlierBug("monday", [reduced("lost", after).schedule.observation], passed=3))
     assert [entry.status for entry in bug_entries(store, outcomes)] == ["still failing", "new"]
     page = render_search_page(store)
     assert page.count("Not seen again") == page.count("lost, after a power failure (from search monday; nor in 3") == 1
@@ -437,7 +438,7 @@ def test_a_reproducer_is_remembered_until_a_search_has_tried_it(tmp_path, passed
         journal.append(failed)
         reductions.append(reduced("lost", "power"))
     with tuesday.earlier_bugs as earlier:
-        earlier.append(EarlierBug("monday", bug_entries(monday, [failed])[0].sightings, passed))
+        earlier.append(EarlierBug("monday", bug_entries(monday, [failed])[0].observations, passed))
     assert [search.folder.name for search, _ in _bugs_to_try(tuesday)] == searches
 
 
@@ -445,7 +446,7 @@ def test_a_polled_violation_is_listed_as_itself_and_not_as_its_consequence():
     shared = {"rule": "logs-match", "after": AFTER["cut"], "group": 1}
     violation = finding_of(text="violation", checker="raft-polls", kind="different-entries", **shared)
     loss = finding_of(text="loss", **SYMPTOMS["lost"], **shared)
-    (occurrence,) = occurrences_in([msgspec.structs.replace(outcome(0, ()), findings=(violation, loss))])
+    (occurrence,) = occurrences_in([msgspec.structs.replace(outcome(0, ()), failures=(violation, loss))])
     assert occurrence.failure == violation.failure
 
 
@@ -453,7 +454,7 @@ def test_a_failure_that_a_limit_explains_is_listed_and_reduced_last():
     limit = Limit("There is no log.", ("set",), ("power failure",))
     explained = [finding("lost", "power", limit=limit), finding("lost", "cut")]
     outcomes = [outcome(0, [explained]), outcome(1, [finding("stuck", "disk")])]
-    outcomes = msgspec.json.decode(msgspec.json.encode(outcomes), type=list[TrialOutcome])
-    bugs = [(bug.failure.kind, SHORT[bug.failure.trigger], bug.limit) for bug in list_bugs(outcomes)]
+    outcomes = msgspec.json.decode(msgspec.json.encode(outcomes), type=list[FinishedRun])
+    bugs = [(bug.failure.kind, SHORT[bug.failure.trigger], bug.limit) for bug in ranked_bugs(outcomes)]
     assert bugs == [("lost", "net", None), ("stuck-node", "disk", None), ("lost", "power", limit)]
     assert [each.listed.limit for each in waiting_for_reduction(outcomes, [])] == [None, None, limit]

@@ -72,7 +72,7 @@ def test_an_unexplained_entry_keeps_its_run_and_is_not_stored(store, inject, cap
 @pytest.mark.parametrize(
     ("owner", "name", "bugs"),
     [
-        (bug_entries, "list_bugs", 0),
+        (bug_entries, "ranked_bugs", 0),
         (bug_entries, "by_heading", 3),
         (search_session, "survey_table", 3),
         (search_session, "count_expected", 3),

@@ -8,10 +8,10 @@ from xml.etree import ElementTree
 import pytest
 
 from raftstorm.harness.search.bug_entries import numbered_bugs
-from raftstorm.harness.trials.occurrences import occurrences_in
 from raftstorm.results.analysis.cause.expected import _covered
 from raftstorm.results.analysis.sent_requests import forms_of
 from raftstorm.results.analysis.triggers import circumstances_of
+from raftstorm.results.bugs.occurrences import occurrences_in
 from raftstorm.results.nightly.outputs import write_outputs
 from raftstorm.results.storage.store import RunFolder
 from tests.harness.search.generated_searches import end_search, generate_search, pages_of, store_night

@@ -16,11 +16,11 @@ import pytest
 from raftstorm.harness.batch.executors import InlineExecutor, local_executor
 from raftstorm.harness.batch.pool import Pool
 from raftstorm.harness.batch.progress import BatchProgress
+from raftstorm.harness.batch.simulation_task import SimulationTask, simulation_pool
 from raftstorm.harness.checking.stored_run import stored_experiment
 from raftstorm.harness.run.interrupts import interruptible
 from raftstorm.harness.search.search_limits import SearchLimits, read_limits, saving_limits
 from raftstorm.harness.search.search_store import open_search
-from raftstorm.harness.trials.trial import Trial, trial_runner
 from raftstorm.results.storage.run_info import decode_run
 from raftstorm.results.storage.store import RunFolder
 from tests.command import command
@@ -29,7 +29,7 @@ from tests.released.archives import RELEASED
 
 SMALL = ("--nodes", "3", "--time-limit", "3", "--nemesis", "none", "--jobs", "1", "--workload", "register")
 LEARNED = RELEASED / "version_0_1_0" / "search-that-learned"
-"""A search stored by the first release, which could fork earlier trials."""
+"""A search stored by the first release, which could fork earlier runs."""
 
 pytestmark = pytest.mark.usefixtures("in_tmp_path")
 
@@ -123,11 +123,11 @@ def test_search_with_forks_resumes_with_the_next_seed(capsys: pytest.CaptureFixt
 
 @pytest.mark.processes
 def test_worker_processes_give_the_same_outcomes() -> None:
-    trials = [Trial(experiment(seed=seed, nodes=3, time_limit=2, nemesis="none"), seed) for seed in (1, 2)]
+    tasks = [SimulationTask(experiment(seed=seed, nodes=3, time_limit=2, nemesis="none"), seed) for seed in (1, 2)]
 
     def outcomes(jobs: int) -> dict[int, str]:
         with local_executor(jobs) as executor:
-            return {trial.number: result.digest for trial, result in trial_runner(executor).run(trials)}
+            return {task.number: result.digest for task, result in simulation_pool(executor).run(tasks)}
 
     assert outcomes(2) == outcomes(1)
 
@@ -152,11 +152,11 @@ def test_invalid_options(arguments: tuple[str, ...], message: str, capsys: pytes
 def test_interrupted_search_reports_its_progress(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    def interrupted(trial: Trial) -> Any:
+    def interrupted(task: SimulationTask) -> Any:
         os.kill(os.getpid(), signal.SIGTERM)
         return outcome()
 
-    monkeypatch.setattr("raftstorm.harness.trials.trial.run_trial", interrupted)
+    monkeypatch.setattr("raftstorm.harness.batch.simulation_task.run_simulation", interrupted)
     assert command("explore", *SMALL, "--runs", "3", "--seed", "5", "--name", "cut", "--json") == 130
     out, err = capsys.readouterr()
     output = json.loads(out.splitlines()[-1])["interrupted"]
@@ -167,14 +167,14 @@ def test_interrupted_search_reports_its_progress(
 def test_first_interrupt_is_graceful_and_second_aborts() -> None:
     output: list[str] = []
 
-    def interrupted(trial: Trial) -> Any:
+    def interrupted(task: SimulationTask) -> Any:
         os.kill(os.getpid(), signal.SIGINT)
         return outcome()
 
     with interruptible(output.append) as stopping:
         runner = Pool(InlineExecutor(), interrupted)
-        first = runner.run(takewhile(lambda _: not stopping(), repeat(Trial(experiment()))))
+        first = runner.run(takewhile(lambda _: not stopping(), repeat(SimulationTask(experiment()))))
         assert len(list(first)) == 1
         with pytest.raises(KeyboardInterrupt):
-            list(runner.run([Trial(experiment())]))
+            list(runner.run([SimulationTask(experiment())]))
     assert len(output) == 1

@@ -1,4 +1,4 @@
-"""Stopping, journaling and resuming a search, with fake trials."""
+"""Stopping, journaling and resuming a search, with fake runs."""
 
 from __future__ import annotations
 
@@ -10,34 +10,35 @@ import pytest
 from raftstorm.harness.batch.executors import InlineExecutor
 from raftstorm.harness.batch.pool import Pool
 from raftstorm.harness.batch.progress import BatchProgress
+from raftstorm.harness.batch.simulation_task import SimulationTask
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.search.explorer import Explorer
 from raftstorm.harness.search.search_store import SearchSettings, SearchStore, create_search, open_search
-from raftstorm.harness.trials.trial import Trial, TrialOutcome
+from raftstorm.results.bugs.finished_run import FinishedRun
 from tests.harness.search.helpers import experiment, outcome
 
-Work = Callable[[Trial], TrialOutcome]
+Work = Callable[[SimulationTask], FinishedRun]
 
 
 def store(folder: Path) -> SearchStore:
     return create_search(folder, SearchSettings(options={}, first_seed=10, version="0"))
 
 
-def work(trial: Trial) -> TrialOutcome:
-    """Fail every fifth trial. Each trial reaches one shared state and one unique state."""
-    seed = trial.experiment.seed or 0
+def work(task: SimulationTask) -> FinishedRun:
+    """Fail every fifth run. Each run reaches one shared state and one unique state."""
+    seed = task.experiment.seed or 0
     return outcome(
         seed,
-        found=trial.number % 5 == 4,
-        states=(1, 2 + trial.number),
-        number=trial.number,
+        found=task.number % 5 == 4,
+        states=(1, 2 + task.number),
+        number=task.number,
         faults={"kill": 2},
     )
 
 
 def explore(
     search: SearchStore, runs: int, *, keep_going: bool = False, work: Work = work
-) -> tuple[Explorer, list[TrialOutcome]]:
+) -> tuple[Explorer, list[FinishedRun]]:
     explorer = Explorer(experiment(), search, keep_going=keep_going)
     return explorer, [found for _, found in explorer.explore(Pool(InlineExecutor(), work), BatchProgress(), runs)]
 
@@ -55,6 +56,15 @@ def test_keep_going(tmp_path: Path) -> None:
     explorer, found = explore(store(tmp_path / "a"), 12, keep_going=True)
     assert [outcome.seed for outcome in found] == [14, 19]
     assert explorer.totals.runs == 12
+
+
+@pytest.mark.parametrize(("every", "runs"), [(1, 10), (2, 40)])
+def test_a_search_stops_if_no_run_can_be_checked(tmp_path: Path, every: int, runs: int) -> None:
+    def broken(task: SimulationTask) -> FinishedRun:
+        return outcome(task.number, number=task.number, error=None if task.number % every else "MemoryError")
+
+    explorer, _ = explore(store(tmp_path / "a"), 40, work=broken)
+    assert (explorer.totals.runs, "in a row" in explorer.stop_reason) == (runs, every == 1)
 
 
 def test_resumed_search_equals_an_uninterrupted_one(tmp_path: Path) -> None:
@@ -76,8 +86,8 @@ def test_incomplete_entry_is_repeated(tmp_path: Path) -> None:
 
 
 def test_harness_error_makes_the_search_inconclusive(tmp_path: Path) -> None:
-    def fails(trial: Trial) -> TrialOutcome:
-        return outcome(trial.experiment.seed or 0, number=trial.number, error="a traceback")
+    def fails(task: SimulationTask) -> FinishedRun:
+        return outcome(task.experiment.seed or 0, number=task.number, error="a traceback")
 
     explorer, found = explore(store(tmp_path / "a"), 3, work=fails)
     assert not found

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from raftstorm.harness.search.findings_json import findings_json
-from raftstorm.harness.trials.trial import OUTCOME_LINES
+from raftstorm.results.bugs.finished_run import RUN_LINES
 
 KILL, POWER = ["fault", "kill"], ["fault", "power", "power failure"]
 LOST = {"id": "set:lost", "checker": "set: set-full", "kind": "lost", "text": "7 is gone", "group": 1}
@@ -24,5 +24,5 @@ CRASH = {"id": "nodes-keep-running", "checker": "server-exits", "kind": "node-fa
 )
 def test_a_stored_finding_is_shown_as_it_was_stored(findings):
     line = json.dumps({"seed": 1, "verdict": "invalid", "findings": findings})
-    outcome = OUTCOME_LINES.decode(line.encode(), "trials.jsonl")
-    assert json.loads(json.dumps(findings_json(outcome.findings))) == findings
+    outcome = RUN_LINES.decode(line.encode(), "trials.jsonl")
+    assert json.loads(json.dumps(findings_json(outcome.unexpected))) == findings

@@ -6,16 +6,20 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
+from raftstorm.checkers.coverage.form_coverage import FormCoverage
 from raftstorm.client import BadInput, Client, Forms
 from raftstorm.harness.options.experiment import Experiment
-from raftstorm.harness.search.bugs import list_bugs, waiting_for_reduction
-from raftstorm.harness.search.real.retrial import Retrial
+from raftstorm.harness.search.real.earlier_bugs import EarlierBugs
+from raftstorm.harness.search.real.reduction_queue import waiting_for_reduction
 from raftstorm.harness.search.real.strategy import avoided_by
 from raftstorm.results.analysis.expected_patterns import matching_pattern, narrowest_pattern
 from raftstorm.results.analysis.failure_signature import ObservedFailure
-from raftstorm.results.analysis.fix_evidence import Needs, Witness, missing_evidence
+from raftstorm.results.bugs.baseline import Baseline, missing_evidence
+from raftstorm.results.bugs.bug_list import ranked_bugs
+from raftstorm.results.bugs.fingerprint import Fingerprint
 from tests.harness.search.test_bugs import AFTER, finding, outcome, reduced
 from tests.harness.shrink.real.test_search import RUN, Cluster
+from tests.results.bugs.findings import attempt_with
 
 
 @pytest.mark.parametrize(("used", "needed"), [("a", "a"), ("abc", "ac"), ("ab", ""), ("a", "ad"), ("", "e")])
@@ -50,9 +54,11 @@ def test_a_form_is_judged_by_the_schedule_whose_rate_was_measured(needed, least,
 
 def needing(used, needed, after="kill"):
     reduction = reduced("gone", after)
-    sighting = reduction.schedule.sighting
-    sighting = replace(sighting, failure=replace(sighting.failure, forms=tuple(needed)))
-    schedule = replace(reduction.schedule, failure=replace(reduction.failure, forms=tuple(needed)), sighting=sighting)
+    observation = reduction.schedule.observation
+    observation = replace(observation, failure=replace(observation.failure, forms=tuple(needed)))
+    schedule = replace(
+        reduction.schedule, failure=replace(reduction.failure, forms=tuple(needed)), observation=observation
+    )
     return replace(reduction, schedule=schedule, used_forms=tuple(used))
 
 
@@ -72,7 +78,7 @@ def test_failures_that_need_different_forms_are_different_bugs(reductions, bugs,
         return "".join(name for each in occurrences for name in each.forms)
 
     runs = [outcome(0, [[finding("gone", "kill", forms=(name,)) for name in "ab"]])]
-    assert {"".join(bug.failure.forms): used(bug.occurrences) for bug in list_bugs(runs, reductions)} == bugs
+    assert {"".join(bug.failure.forms): used(bug.occurrences) for bug in ranked_bugs(runs, reductions)} == bugs
     assert used(waiting_for_reduction(runs, reductions)) == waiting
 
 
@@ -100,8 +106,9 @@ def test_a_search_avoids_the_form_of_a_known_bug_and_not_its_workload():
 
 
 def test_a_run_without_the_needed_form_does_not_confirm_a_fix():
-    needs = Needs(ObservedFailure(needing("a", "a").schedule.failure), {})
-    assert missing_evidence(needs, Witness({}, promises={}, forms=("b",))) == "the form a did not run"
+    needs = Baseline(ObservedFailure(needing("a", "a").schedule.failure), {})
+    run = attempt_with(fingerprint=Fingerprint(), promises={"it": True}, form_coverage=FormCoverage(tested=["b"]))
+    assert missing_evidence(needs, run) == "the form a did not run"
 
 
 @pytest.mark.parametrize(("excluded", "option"), [(["a"], ()), ([], ("-a",)), ([], ("b",))])
@@ -109,7 +116,7 @@ def test_the_reproducer_of_the_last_search_is_not_run_if_its_form_is_now_left_ou
     client = type("Own", (Client,), {"writes": Forms(["plain", "a", "b"]), "excluded_forms": excluded})
     plan = SimpleNamespace(system=SimpleNamespace(client=client), experiment=Experiment(forms=option))
     with pytest.raises(BadInput, match="leaves out the form a"):
-        Retrial(SimpleNamespace(plan=plan), None, None, None)._retry(needing("a", "a").schedule, None)
+        EarlierBugs(SimpleNamespace(plan=plan), None, None, None)._retry(needing("a", "a").schedule, None)
 
 
 def test_a_failure_of_forms_without_any_fault_is_reduced_first():

@@ -1,4 +1,4 @@
-"""`raftstorm bugs hunt` with fake trials, one simulated bug, and a fake Docker backend."""
+"""`raftstorm bugs hunt` with fake runs, one simulated bug, and a fake Docker backend."""
 
 from __future__ import annotations
 
@@ -15,13 +15,14 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.batch.executors import InlineExecutor
 from raftstorm.harness.batch.pool import Pool
 from raftstorm.harness.batch.progress import BatchProgress
+from raftstorm.harness.batch.simulation_task import SimulationTask
 from raftstorm.harness.cli.hunt import _run_on_docker
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.options.plan import Plan
 from raftstorm.harness.run.planning import build_experiment
 from raftstorm.harness.run.record import RunRecord
 from raftstorm.harness.search.bug_detection_benchmark import BugResult, Hunt, HuntSettings, HuntStore, result_json
-from raftstorm.harness.trials.trial import Trial, TrialOutcome
+from raftstorm.results.bugs.finished_run import FinishedRun
 from raftstorm.results.storage.store import RunFolder
 from tests.command import command
 from tests.harness.search.helpers import experiment, outcome
@@ -36,17 +37,17 @@ pytestmark = pytest.mark.usefixtures("in_tmp_path")
 
 
 class Clock:
-    """Each trial takes ten seconds."""
+    """Each run takes ten seconds."""
 
     def __init__(self) -> None:
         self.s = 0.0
         self.tried: list[tuple[str | None, int]] = []
 
-    def __call__(self, trial: Trial) -> TrialOutcome:
+    def __call__(self, task: SimulationTask) -> FinishedRun:
         self.s += 10
-        bug, seed = trial.experiment.bug, trial.experiment.seed or 0
+        bug, seed = task.experiment.bug, task.experiment.seed or 0
         self.tried.append((bug, seed))
-        return outcome(seed, found=seed >= FOUND_AT[bug], number=trial.number)
+        return outcome(seed, found=seed >= FOUND_AT[bug], number=task.number)
 
 
 def run_hunt(
@@ -230,6 +231,6 @@ def test_simulator_only_bugs_are_skipped_on_docker(
 
 def test_outcome_of_a_docker_run(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("raftstorm.harness.run.execute.execute_run", FakeRuns())
-    made = _run_on_docker(("usual",), Trial(build_experiment({"seed": 5, "bug": "forget-vote"}), 4))
-    assert (made.number, made.seed, made.verdict, made.findings) == (4, 5, Verdict.VALID, ())
+    made = _run_on_docker(("usual",), SimulationTask(build_experiment({"seed": 5, "bug": "forget-vote"}), 4))
+    assert (made.number, made.seed, made.verdict, made.unexpected) == (4, 5, Verdict.VALID, ())
     assert made.faults == {"kill": 2}

@@ -1,4 +1,4 @@
-"""How a search sizes and focuses its runs and judges their coverage, mostly with fake trials."""
+"""How a search sizes and focuses its runs and judges their coverage, mostly with fake runs."""
 
 from __future__ import annotations
 
@@ -12,11 +12,13 @@ import msgspec
 import pytest
 
 from raftstorm.checkers.verdict import Result, Verdict
+from raftstorm.harness.batch.simulation_task import SimulationTask, run_simulation
 from raftstorm.harness.plugins.node.trigger_steps import FOCUSES
+from raftstorm.harness.run.finished_run import shortfalls
 from raftstorm.harness.search.search_store import open_search
 from raftstorm.harness.search.strategy import Strategy, varied_options
-from raftstorm.harness.trials.totals import SearchTotals
-from raftstorm.harness.trials.trial import Trial, TrialOutcome, run_trial, shortfalls
+from raftstorm.results.bugs.finished_run import FinishedRun, Outcome
+from raftstorm.results.bugs.totals import SearchTotals
 from tests.command import command
 from tests.harness.search.helpers import experiment, outcome
 from tests.released.archives import RELEASED
@@ -28,18 +30,18 @@ pytestmark = pytest.mark.usefixtures("in_tmp_path")
 class FakeRunner:
     """Every run reaches the common windows, and the rare one if it focuses on it.
 
-    With `in_reverse`, it starts all trials before it finishes any, like a very large pool of workers."""
+    With `in_reverse`, it starts all runs before it finishes any, like a very large pool of workers."""
 
     def __init__(self, *, in_reverse: bool = False) -> None:
         self.in_reverse = in_reverse
 
-    def run(self, trials, tick):
-        for trial in reversed([*trials]) if self.in_reverse else trials:
-            windows = dict.fromkeys([*COMMON, *({RARE} & set(trial.experiment.focus))], 1)
-            yield trial, outcome(trial.experiment.seed, number=trial.number, windows=windows)
+    def run(self, tasks, tick):
+        for task in reversed([*tasks]) if self.in_reverse else tasks:
+            windows = dict.fromkeys([*COMMON, *({RARE} & set(task.experiment.focus))], 1)
+            yield task, outcome(task.experiment.seed, number=task.number, windows=windows)
 
 
-def search(numbers: range, finished=(), runner=None, **given) -> list[tuple[Trial, TrialOutcome]]:
+def search(numbers: range, finished=(), runner=None, **given) -> list[tuple[SimulationTask, FinishedRun]]:
     base = experiment(**given)
     strategy = Strategy(base, varied_options(base, [name.replace("_", "-") for name in given]), finished)
     pairs = strategy.run(runner or FakeRunner(), ((each, 100 + each) for each in numbers), lambda: False, lambda: None)
@@ -47,7 +49,7 @@ def search(numbers: range, finished=(), runner=None, **given) -> list[tuple[Tria
 
 
 def test_runs_start_small_and_grow_to_the_full_size() -> None:
-    runs = [trial.experiment for trial, _ in search(range(200))]
+    runs = [task.experiment for task, _ in search(range(200))]
     loads = [each.nodes * each.rate * each.time_limit for each in runs]
     assert max(loads[:2]) < max(loads[:16]) < max(loads) == 5 * 60 * 20
     assert runs[0].final_restart is None
@@ -55,13 +57,13 @@ def test_runs_start_small_and_grow_to_the_full_size() -> None:
 
 
 def test_given_options_are_kept() -> None:
-    runs = [trial.experiment for trial, _ in search(range(40), nodes=7, time_limit=5, nemesis="kill")]
+    runs = [task.experiment for task, _ in search(range(40), nodes=7, time_limit=5, nemesis="kill")]
     assert {(each.nodes, each.time_limit, each.focus) for each in runs} == {(7, 5, ())}
     assert len({each.rate for each in runs}) > 1
 
 
 def test_focus_moves_to_rare_windows_and_away_from_impossible_ones() -> None:
-    chosen = Counter(name for trial, _ in search(range(256)) for name in trial.experiment.focus)
+    chosen = Counter(name for task, _ in search(range(256)) for name in task.experiment.focus)
     assert chosen[RARE] > 3 * max(chosen[name] for name in COMMON)
     assert chosen[IMPOSSIBLE] < 2 * chosen[RARE]
 
@@ -69,15 +71,15 @@ def test_focus_moves_to_rare_windows_and_away_from_impossible_ones() -> None:
 def test_a_search_does_not_depend_on_workers_or_interruptions() -> None:
     whole = search(range(80))
     assert search(range(80), runner=FakeRunner(in_reverse=True)) == whole
-    journal = [msgspec.json.decode(msgspec.json.encode(each), type=TrialOutcome) for _, each in whole[:41]]
+    journal = [msgspec.json.decode(msgspec.json.encode(each), type=FinishedRun) for _, each in whole[:41]]
     assert search(range(41, 80), journal) == whole[41:]
 
 
 @pytest.mark.heavy
 def test_small_runs_are_conclusive_together() -> None:
     small = [
-        run_trial(
-            Trial(
+        run_simulation(
+            SimulationTask(
                 experiment(
                     seed=seed, rate=8, time_limit=2, nodes=3, workload="register", nemesis="none", final_restart=False
                 )
@@ -98,7 +100,7 @@ def test_an_operation_that_never_succeeds_keeps_the_search_inconclusive() -> Non
     totals = SearchTotals()
     for seed in range(50):
         counts = {"register read": 100, "register cas": 0}
-        totals.add(TrialOutcome(seed=seed, verdict=Verdict.UNKNOWN, counts=counts, shortfalls={"register cas": 1}))
+        totals.add(FinishedRun(seed=seed, outcome=Outcome.UNKNOWN, counts=counts, shortfalls={"register cas": 1}))
     assert (totals.verdict, totals.unknown) == (Verdict.UNKNOWN, 50)
 
 

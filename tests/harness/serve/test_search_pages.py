@@ -11,7 +11,8 @@ import pytest
 from raftstorm.harness.search.search_page import render_search_page, write_search_page
 from raftstorm.harness.search.search_store import open_search
 from raftstorm.harness.serve.run_store import RunStore
-from raftstorm.harness.trials.trial import OUTCOME_LINES, findings_in
+from raftstorm.results.analysis.same_failure import failures_in
+from raftstorm.results.bugs.finished_run import RUN_LINES
 from raftstorm.results.storage.store import RunFolder
 from tests.command import command
 from tests.harness.serve.serving import served
@@ -34,8 +35,8 @@ def search_with_a_run() -> Path:
     claim = {"text": "n3 forgot its vote"}
     run.save_verdict(verdict | {"cause": verdict["cause"] | claim | {"claims": [claim]}})
     *passed, failed = open_search(search).journal.read()
-    failed = msgspec.structs.replace(failed, findings=findings_in(run.verdict()))
-    (search / "trials.jsonl").write_bytes(b"".join(map(OUTCOME_LINES.encode, [*passed, failed])))
+    failed = msgspec.structs.replace(failed, failures=failures_in(run.stored_verdict()))
+    (search / "trials.jsonl").write_bytes(b"".join(map(RUN_LINES.encode, [*passed, failed])))
     return search
 
 

@@ -9,12 +9,13 @@ import pytest
 from raftstorm.checkers.history import decode
 from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness import node_loader
+from raftstorm.harness.batch.simulation_task import SimulationTask, run_simulation
 from raftstorm.harness.driver.recovery.replica_comparison import collect_final_states, compare_states
 from raftstorm.harness.options.plan import create_plan
 from raftstorm.harness.plugins.node.capabilities import Link
+from raftstorm.harness.run.in_memory_check import check_simulated
 from raftstorm.harness.simulation.cluster import SimulatedCluster, SimulatedSystem
 from raftstorm.harness.simulation.simulate import Simulated, simulate
-from raftstorm.harness.trials.trial import Trial, check_simulated, run_trial
 from tests.harness.search.helpers import experiment
 from tests.harness.simulation.clusters import follower, lead, run, started, until
 from tests.harness.simulation.test_changed_node import copied
@@ -68,7 +69,7 @@ def test_state_comparison_finds_what_clients_miss() -> None:
     usual = verdicts(simulate(create_plan(experiment(**QUIET))))
     assert usual.pop("member-states") is Verdict.VALID
     assert set(usual.values()) == {Verdict.VALID}
-    [found] = run_trial(Trial(experiment(**QUIET, bug="expiry-by-clock"))).findings
+    [found] = run_simulation(SimulationTask(experiment(**QUIET, bug="expiry-by-clock"))).unexpected
     assert (found.failure.checker, found.failure.rule) == ("member-states", "same-log-same-state")
 
 

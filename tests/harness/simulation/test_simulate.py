@@ -18,10 +18,10 @@ from raftstorm.checkers.events import NEMESIS, EventType
 from raftstorm.checkers.history import decode
 from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness.checking.stored_run import simulation_result
+from raftstorm.harness.run.in_memory_check import check_simulated
 from raftstorm.harness.run.planning import build_experiment, read_plan
 from raftstorm.harness.simulation.machine import _EXECUTORS, Machine
 from raftstorm.harness.simulation.simulate import Simulated, simulate
-from raftstorm.harness.trials.trial import check_simulated
 from raftstorm.node_image.bugs import BUGS
 from raftstorm.node_image.driver.effects import Reply, Send
 from raftstorm.node_image.raft.messages import AppendEntries, Heartbeat, InstallSnapshot

@@ -3,18 +3,20 @@
 import msgspec
 import pytest
 
-from raftstorm.harness.provenance.fingerprint import Fingerprint
 from raftstorm.harness.search.bug_entries import bug_entries, headings_of
 from raftstorm.harness.search.search_store import SearchSettings, create_search
-from raftstorm.harness.shrink.replay.confirmation import Attempt, Baseline, answer
+from raftstorm.harness.shrink.replay.confirmation import answer
 from raftstorm.results.analysis.cause.preceding_faults import with_circumstances
 from raftstorm.results.analysis.cause.verdict_json import with_causes
-from raftstorm.results.analysis.same_failure import sightings_in
+from raftstorm.results.analysis.same_failure import observations_in
+from raftstorm.results.bugs.baseline import Baseline
+from raftstorm.results.bugs.fingerprint import Fingerprint
 from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.views.headline import headlines
 from tests.harness.run.generated.cases import draw
 from tests.harness.run.generated.running import run_case
 from tests.harness.search.generated_searches import outcome_of
+from tests.results.bugs.findings import attempt_with
 from tests.results.cause.damaged_systems import run_damaged
 from tests.results.cause.short_runs import anomaly, hit, log, op, run
 from tests.sampling import slow_after
@@ -148,13 +150,13 @@ def test_an_outage_with_a_repeated_error_is_not_advised_to_wait_longer(error, lo
     promise = {"name": "recovery", "outcome": "violated", "advice": "Wait. Withdraw.", "withdrawal": "Withdraw."}
     checked = msgspec.to_builtins({"verdict": "invalid", "anomalies": [outage], "promises": [promise]})
     verdict = with_causes(checked, run(op(1000, "write", 1), logs=logs))
-    [sighting] = sightings_in(decode_verdict(verdict))
-    assert (sighting.errors, "Wait" in verdict["promises"][0]["advice"]) == (tuple(errors), not errors)
+    [observation] = observations_in(decode_verdict(verdict))
+    assert (observation.errors, "Wait" in verdict["promises"][0]["advice"]) == (tuple(errors), not errors)
     assert all(each in headlines(decode_verdict(verdict))[0].context[0].text for each in errors)
 
-    hanging = msgspec.structs.replace(sighting, errors=())
-    baseline = Baseline(sighting, {}, fingerprint=Fingerprint(settings="old"))
-    result = answer(baseline, [Attempt({}, fingerprint=Fingerprint(settings="new"), sightings=[hanging])])
+    hanging = msgspec.structs.replace(observation, errors=())
+    baseline = Baseline(observation, {}, fingerprint=Fingerprint(settings="old"))
+    result = answer(baseline, [attempt_with(hanging, fingerprint=Fingerprint(settings="new"))])
     assert ("Its errors have changed" in result.describe("it")) == bool(errors)
 
 

@@ -4,12 +4,14 @@ import msgspec
 import pytest
 
 from raftstorm.checkers.promises import Outcome, PromiseRecord, PromiseWitness, were_checked
-from raftstorm.results.analysis import fix_evidence
 from raftstorm.results.analysis.cause.verdict_json import with_causes
-from raftstorm.results.analysis.same_failure import sightings_by_failure, sightings_in
+from raftstorm.results.analysis.same_failure import observations_by_failure, observations_in
+from raftstorm.results.bugs.baseline import Baseline, missing_evidence
+from raftstorm.results.bugs.fingerprint import Fingerprint
 from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.views.summary import summary
 from tests.harness.driver.test_raft_polls import S, check, poll
+from tests.results.bugs.findings import attempt_with
 from tests.results.cause.story import done, isolated, story
 
 POLLS = [
@@ -67,12 +69,12 @@ def test_so_is_one_that_may_be_in_another_group():
 
 
 def test_a_run_confirms_a_fix_only_if_it_checked_the_same_invariant():
-    (sighting,) = sightings_in(decode_verdict(explained()))
+    (observation,) = observations_in(decode_verdict(explained()))
 
     def obstacle(*checked):
         record = PromiseRecord("raft-invariants", Outcome.HELD, witness=PromiseWitness("", invariants=[*checked]))
-        run = fix_evidence.Witness({}, promises=were_checked([record]))
-        return fix_evidence.missing_evidence(fix_evidence.Needs(sighting, {}, ("raft-invariants",)), run)
+        run = attempt_with(fingerprint=Fingerprint(), promises=were_checked([record]))
+        return missing_evidence(Baseline(observation, {}, ("raft-invariants",)), run)
 
     assert obstacle("one-leader-a-term") == 'the invariant "State machine safety" was not checked'
     assert obstacle("one-leader-a-term", "committed-for-good") == ""
@@ -80,7 +82,7 @@ def test_a_run_confirms_a_fix_only_if_it_checked_the_same_invariant():
 
 def test_the_violation_and_no_consequence_is_what_a_fix_must_end():
     lost = stale_read(8, 10) | {"kind": "lost-write"}
-    ((first, consequence),) = sightings_by_failure(decode_verdict(explained(lost)))
+    ((first, consequence),) = observations_by_failure(decode_verdict(explained(lost)))
     assert (first.failure.checker, consequence.failure.kind) == ("raft-polls", "lost-write")
 
 

@@ -10,7 +10,8 @@ import msgspec
 
 from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, ObservedFailure
 from raftstorm.results.analysis.same_failure import flatten_groups
-from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, Revision
+from raftstorm.results.bugs.finished_run import Outcome
+from raftstorm.results.nightly.journal_entry import CellRun, Revision
 from raftstorm.results.nightly.reader import ENTRY_LINES, JOURNAL
 
 STALE = Failure("raft", "register", "linearizable", "stale-read")
@@ -20,7 +21,7 @@ VOTE = Failure("raft", "", "simulation", "safety", "votes-are-kept")
 CELLS = ("reads/partition+kill", "reads/clock", "deep")
 
 
-def encode_entry(entry: JournalEntry) -> bytes:
+def encode_entry(entry: CellRun) -> bytes:
     return ENTRY_LINES.encode(entry)
 
 
@@ -28,11 +29,9 @@ def commit(number: int) -> str:
     return f"{number:07x}" + "0" * 33
 
 
-def valid_entry(
-    rng: random.Random, day: int, tested: Revision, cell: str, number: int, slow: float = 1.0
-) -> JournalEntry:
+def valid_entry(rng: random.Random, day: int, tested: Revision, cell: str, number: int, slow: float = 1.0) -> CellRun:
     """A valid run. Half of the seeds are the same every night."""
-    return JournalEntry(
+    return CellRun(
         cell=cell,
         number=number,
         seed=number if number % 2 else rng.randrange(2**31),
@@ -82,6 +81,6 @@ def write_nightly(
     return folder
 
 
-def with_failures(run: JournalEntry, found: tuple[ObservedFailure, ...]) -> JournalEntry:
+def with_failures(run: CellRun, found: tuple[ObservedFailure, ...]) -> CellRun:
     folder = f"runs/{run.cell.replace('/', '-')}-{run.number}" if found else None
     return msgspec.structs.replace(run, failures=found, outcome=Outcome.INVALID if found else Outcome.VALID, run=folder)

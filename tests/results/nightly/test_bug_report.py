@@ -13,8 +13,9 @@ from raftstorm.checkers.servers.node_logs import DECLARED
 from raftstorm.results.analysis.cause.preceding_faults import with_circumstances
 from raftstorm.results.analysis.cause.verdict_json import with_causes
 from raftstorm.results.analysis.same_failure import failure_groups
+from raftstorm.results.bugs.finished_run import Outcome
 from raftstorm.results.nightly.bug_report import escape, stored_bug_report, write_bug_report
-from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, Revision
+from raftstorm.results.nightly.journal_entry import CellRun, Revision
 from raftstorm.results.nightly.outputs import write_outputs
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.storage import masking
@@ -190,7 +191,7 @@ def test_a_night_has_the_same_report_in_its_issue_and_on_its_page(report, tmp_pa
     shutil.copytree(tmp_path, night / "runs" / "it")
     [group] = failure_groups(RunInfo(), RunFolder(tmp_path).stored_verdict())
     failure = msgspec.structs.replace(group.primary, trigger="power failure")
-    entry = JournalEntry(
+    entry = CellRun(
         cell="c",
         number=0,
         seed=0,

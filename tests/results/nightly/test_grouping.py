@@ -11,7 +11,8 @@ import pytest
 
 from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.analysis.same_failure import failure_groups, flatten_groups, texts_by_failure
-from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, Revision
+from raftstorm.results.bugs.finished_run import Outcome
+from raftstorm.results.nightly.journal_entry import CellRun, Revision
 from raftstorm.results.nightly.outputs import write_outputs
 from raftstorm.results.nightly.reader import JOURNAL
 from raftstorm.results.storage.run_info import RunInfo
@@ -64,7 +65,7 @@ def store(root: Path, day: int, symptoms: tuple[ObservedFailure, ...]) -> Path:
     folder = root / str(day)
     folder.mkdir()
     tested = Revision(commit=commit(day))
-    entry = JournalEntry(
+    entry = CellRun(
         cell="a", number=0, seed=day, backend="local", outcome=Outcome.INVALID, tested=tested, failures=symptoms
     )
     (folder / JOURNAL).write_bytes(encode_entry(entry))

@@ -14,9 +14,11 @@ from markdown_it import MarkdownIt
 
 from raftstorm.harness.cli.manual import with_tables
 from raftstorm.results.analysis.failure_signature import ObservedFailure
+from raftstorm.results.bugs.finished_run import Outcome
+from raftstorm.results.bugs.short_schedule import ShortSchedule
 from raftstorm.results.nightly import artifacts
 from raftstorm.results.nightly.comparison import AbsentFailure, CurrentFailure, UntestedFailure
-from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, Revision, ShortSchedule
+from raftstorm.results.nightly.journal_entry import CellRun, Revision
 from raftstorm.results.nightly.outputs import write_outputs
 from raftstorm.results.nightly.reader import ENTRY_LINES, JOURNAL, read_entries
 from raftstorm.results.nightly.regressions import Regression
@@ -186,7 +188,7 @@ def test_json_output(nights: tuple[Path, Path]) -> None:
     assert content["missing"][0]["failure"]["kind"] == "lost-write"
 
 
-@pytest.mark.parametrize("kind", [JournalEntry, CurrentFailure, AbsentFailure, UntestedFailure, Regression])
+@pytest.mark.parametrize("kind", [CellRun, CurrentFailure, AbsentFailure, UntestedFailure, Regression])
 def test_manual_documents_every_key(kind: type[msgspec.Struct]) -> None:
     formats = with_tables(manual_page("nightly-reference.md").read_text("utf-8")).partition("## Formats")[2]
     assert [field.name for field in msgspec.structs.fields(kind) if f"`{field.encode_name}`" not in formats] == []
@@ -224,7 +226,7 @@ def test_run_with_several_failures_is_copied_once(nights: tuple[Path, Path]) -> 
     assert [*(folder / "failures").glob("*/report.html")]
 
 
-def _with_all_failures(runs: list[JournalEntry]) -> list[JournalEntry]:
+def _with_all_failures(runs: list[CellRun]) -> list[CellRun]:
     every = tuple({seen.failure: seen for run in runs for seen in run.failures}.values())
     assert len(every) > 1
     return [msgspec.structs.replace(run, failures=every) if run.failures else run for run in runs]
@@ -260,7 +262,7 @@ def test_unreadable_journal(tmp_path: Path) -> None:
 
 def test_last_attempt_counts(tmp_path: Path) -> None:
     folder = write_nightly(tmp_path, 1, {VOTE: 1}, runs=1)
-    again: JournalEntry = read_entries(folder / JOURNAL, ENTRY_LINES)[0]
+    again: CellRun = read_entries(folder / JOURNAL, ENTRY_LINES)[0]
     with (folder / JOURNAL).open("ab") as file:
         file.write(
             encode_entry(msgspec.structs.replace(again, outcome=Outcome.VALID, failures=(), tries=2)) + b'{"cut off'
@@ -312,7 +314,7 @@ def test_a_changed_image_with_the_same_commit_is_a_new_version(tmp_path: Path) -
 @pytest.mark.processes
 def test_a_schedule_that_no_longer_runs_leaves_the_cell_checked(tmp_path: Path) -> None:
     schedule = ShortSchedule(
-        failure=STALE, sighting=ObservedFailure(STALE), text="", options={}, size="", failed=5, runs=5
+        failure=STALE, observation=ObservedFailure(STALE), text="", options={}, size="", failed=5, runs=5
     )
     replay = {"failures": (), "outcome": Outcome.HARNESS, "schedule": schedule}
     folder = write_entries(tmp_path / "night-01", {"failures": (), "outcome": Outcome.VALID}, replay, replay)

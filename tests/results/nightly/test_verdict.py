@@ -9,15 +9,16 @@ from msgspec.structs import replace
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.analysis.failure_signature import Failure, ObservedFailure
+from raftstorm.results.bugs.finished_run import Outcome
 from raftstorm.results.nightly.comparison import nightly_verdict
-from raftstorm.results.nightly.journal_entry import BUILD, JournalEntry, Outcome, Revision
+from raftstorm.results.nightly.journal_entry import BUILD, CellRun, Revision
 from raftstorm.results.nightly.reader import NightlyResult
 
 STALE = ObservedFailure(Failure("raft", "register", "linearizability", "stale-read"), "process 5 read 79")
 
 
-def entry(outcome: Outcome, *failures: ObservedFailure) -> JournalEntry:
-    return JournalEntry(
+def entry(outcome: Outcome, *failures: ObservedFailure) -> CellRun:
+    return CellRun(
         cell="a", number=0, seed=1, backend="sim", simulated=True, outcome=outcome, tested=Revision(), failures=failures
     )
 
@@ -29,7 +30,7 @@ INCONCLUSIVE = "too many runs of cell a were inconclusive"
 THIN = "too few of the planned runs of cell a were executed"
 
 
-def result(*runs: JournalEntry, canary: tuple[JournalEntry, ...] = (FAILED,), unstarted: int = 0) -> NightlyResult:
+def result(*runs: CellRun, canary: tuple[CellRun, ...] = (FAILED,), unstarted: int = 0) -> NightlyResult:
     return NightlyResult(Path(), runs, canary, planned_cells=("a",), canary_planned=True, unstarted={"a": unstarted})
 
 

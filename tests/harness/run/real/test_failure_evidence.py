@@ -50,13 +50,13 @@ class Local(ClientSystem):
         return await start_server(node, command, environment=variables)
 SYSTEM = Local(Mine)
 """
-TRIAL = """
+TASK = """
 import json, pathlib, sys
-from raftstorm.harness.trials.real_trial import Experiment, RealTrial, Script, execute_trial
+from raftstorm.harness.batch.cluster_task import Experiment, ClusterTask, Script, execute_task
 from raftstorm.harness.run.progress import Progress, quiet_display
 options = json.loads(sys.argv[1])
-experiment = Experiment(seed=1, results=".", name="trial", system=options["system"], compose=options.get("compose"))
-execute_trial(RealTrial(experiment, options, 1, {}, Script(), path=pathlib.Path("trial")), quiet_display(Progress()))
+experiment = Experiment(seed=1, results=".", name="run", system=options["system"], compose=options.get("compose"))
+execute_task(ClusterTask(experiment, options, 1, {}, Script(), path=pathlib.Path("run")), quiet_display(Progress()))
 """
 SHORT = ["run", "--name=it", "--nemesis=none", "--time-limit=1", "--no-final-restart", "--concurrency=4"]
 SOURCE = "self.server.write(key, value)"
@@ -76,9 +76,9 @@ def files_with(directory, text):
 
 
 def check_quoted_sources(directory, phrases, **options):
-    """Runs one trial as the shrinker does. Only its local bug report may quote the test's files."""
+    """Runs one run as the shrinker does. Only its local bug report may quote the test's files."""
     options |= {"nemesis": "none", "time-limit": 1, "final-restart": False, "param": ["password=hunter2"]}
-    assert finish(start(directory, json.dumps(options), program=TRIAL))[0] == 0
+    assert finish(start(directory, json.dumps(options), program=TASK))[0] == 0
     folder = RunFolder(directory / "trial")
     write_bug_report(folder, failure_groups(RunInfo(), folder.stored_verdict())[0].primary)
     render(folder.path)

@@ -2,14 +2,17 @@
 
 from collections import Counter, defaultdict
 
+import msgspec
+
 from raftstorm.checkers.faults.crash_points import read_crash_point
-from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.episodes.labels import blamed_labels_of
 from raftstorm.harness.nemesis.commands import Inject, Load
 from raftstorm.harness.nemesis.program import Sleep, Until
+from raftstorm.harness.search.real.measurement import awaited_by
+from raftstorm.harness.search.real.situations import CATCH_UP, ELECTION, START_UP, STEADY
 from raftstorm.harness.search.real.strategy import RealStrategy
-from raftstorm.harness.trials.reach import Played, Reach, WriteOutage, awaited_by
-from raftstorm.harness.trials.situations import CATCH_UP, ELECTION, START_UP, STEADY
+from raftstorm.results.bugs.finished_run import Outcome
+from raftstorm.results.bugs.main_phase import MainPhase, Played, WriteOutage
 
 EVENTS = {
     STEADY: ["disk sync wal", "disk write wal"],
@@ -30,11 +33,11 @@ def matches(step, event):
 
 
 class FakeRun:
-    def __init__(self, trial, followers, total_crash_s):
-        self.trial, self.followers, self.total_crash_s = trial, followers, total_crash_s
+    def __init__(self, task, followers, total_crash_s):
+        self.task, self.followers, self.total_crash_s = task, followers, total_crash_s
         self.seen, self.fired, self.armed = defaultdict(Counter), [], {}
         self.missed_writes = Counter()
-        self.episodes, self.elections, self.rate = [], 0, trial.choices.get("rate") or 100
+        self.episodes, self.elections, self.rate = [], 0, task.choices.get("rate") or 100
 
     def occur(self, situation):
         for event in EVENTS[situation]:
@@ -61,12 +64,12 @@ class FakeRun:
         self.armed.pop(name, None)
         if fault.kind in CRASHES:
             self.occur(START_UP)
-        if self.missed_writes.pop(name, 0) >= SNAPSHOT_WRITES and "threshold=2" in self.trial.choices["param"]:
+        if self.missed_writes.pop(name, 0) >= SNAPSHOT_WRITES and "threshold=2" in self.task.choices["param"]:
             self.occur(CATCH_UP)
 
     def play(self):
-        spans = {span.fault.id: span for span in self.trial.script.numbered().spans}
-        for step in self.trial.script.program():
+        spans = {span.fault.id: span for span in self.task.script.numbered().spans}
+        for step in self.task.script.program():
             if isinstance(step, Sleep):
                 self.missed_writes.update(dict.fromkeys(self.missed_writes, step.seconds * self.rate / 2))
                 if self.episodes:
@@ -82,14 +85,15 @@ class FakeRun:
                     self.occur(ELECTION)
             else:
                 (self.begin if isinstance(step, Inject) else self.end)(step.id, spans[step.id])
-        assert self.rate == (self.trial.choices.get("rate") or 100), "the load was not restored"
+        assert self.rate == (self.task.choices.get("rate") or 100), "the load was not restored"
         return self.outcome()
 
     def outcome(self):
-        trial, seconds = self.trial, sum(seconds for _, seconds in self.episodes)
-        planned = {episode.name: episode for episode in trial.episodes}
+        task, seconds = self.task, sum(seconds for _, seconds in self.episodes)
+        planned = {episode.name: episode for episode in task.episodes}
         played = [(planned.get(name), name, seconds) for name, seconds in self.episodes]
-        reach = Reach(
+        is_planned = not task.is_for_shrinker
+        main_phase = MainPhase(
             seconds=seconds,
             writes=round(100 * seconds),
             elections=self.elections,
@@ -100,22 +104,25 @@ class FakeRun:
                 for e, name, seconds in played
                 if e
             ),
-            background=trial.background,
-            cells=trial.cells,
-            avoided=trial.avoided,
-            families=tuple(trial.families),
+            **{name: getattr(task, name) for name in ("background", "cells", "avoided", "families") if is_planned},
             events={event: dict(counts) for event, counts in self.seen.items()},
-            armed=tuple(pair for fault in trial.script.faults for pair in awaited_by(fault.exact or {})),
+            armed=tuple(pair for fault in task.script.faults for pair in awaited_by(fault.exact or {})),
             interrupted=tuple(self.fired),
         )
-        faults = dict(Counter(fault.kind for fault in trial.script.faults))
-        return trial.outcome(verdict=Verdict.VALID, reach=reach, faults=faults, wall_s=seconds + OVERHEAD_S)
+        faults = dict(Counter(fault.kind for fault in task.script.faults))
+        return result_of(
+            task, outcome=Outcome.VALID, main_phase=main_phase, faults=faults, seconds=seconds + OVERHEAD_S
+        )
 
 
 def search(space, runs, earlier=(), *, followers=2, total_crash_s=0, first_seed=100):
-    """Returns the new trials and all outcomes. Each run is planned from the outcomes alone, as after --resume."""
-    trials, outcomes = [], list(earlier)
+    """Returns the new runs and all outcomes. Each run is planned from the outcomes alone, as after --resume."""
+    tasks, outcomes = [], list(earlier)
     for number in range(len(outcomes), len(outcomes) + runs):
-        trials.append(RealStrategy(space, outcomes).trial(number, first_seed + number))
-        outcomes.append(FakeRun(trials[-1], followers, total_crash_s).play())
-    return trials, outcomes
+        tasks.append(RealStrategy(space, outcomes).task(number, first_seed + number))
+        outcomes.append(FakeRun(tasks[-1], followers, total_crash_s).play())
+    return tasks, outcomes
+
+
+def result_of(task, **fields):
+    return msgspec.structs.replace(task.unchecked(), **fields)

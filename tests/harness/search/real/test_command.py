@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from raftstorm.harness.backends.local import run_directories
 from raftstorm.harness.backends.local.backend import LocalBackend
+from raftstorm.harness.batch.cluster_task import ClusterTask, execute_task
 from raftstorm.harness.cli.search_session import RealSession
 from raftstorm.harness.nemesis.commands import Inject
 from raftstorm.harness.nemesis.program import Episode, Sleep, Until
@@ -22,9 +23,8 @@ from raftstorm.harness.run.real import deploy
 from raftstorm.harness.schedules import write_script
 from raftstorm.harness.schedules.episodes import in_a_row
 from raftstorm.harness.search.real import reduction
+from raftstorm.harness.search.real.space import read_space
 from raftstorm.harness.shrink.real import candidate
-from raftstorm.harness.trials.real_trial import RealTrial, execute_trial
-from raftstorm.harness.trials.space import read_space
 from tests.command import RUN_NAME, command
 from tests.end_to_end.processes import run
 from tests.harness.search.real import compacting, fake_sets
@@ -140,7 +140,7 @@ def test_a_run_does_without_the_clock_faults_that_its_server_cannot_get(monkeypa
     script = in_a_row(episodes, Until(), 120)
     Path("schedule.toml").write_text(write_script(script))
     experiment = replace(space.plan.experiment, seed=1, name=RUN_NAME, schedule="schedule.toml")
-    result = execute_trial(RealTrial(experiment, space.options, 0, {}, script), quiet_display(Progress()))
+    result = execute_task(ClusterTask(experiment, space.options, 0, {}, script), quiet_display(Progress()))
     assert result.outcome.faults == {"pause": 1}
 
 
@@ -197,7 +197,7 @@ def test_two_jobs_run_at_the_same_time(capsys):
 
 @pytest.mark.virtual_time
 def test_a_bug_is_reduced_within_the_search_and_its_pattern_covers_it(capsys, monkeypatch):
-    monkeypatch.setattr(reduction, "WRONG_DATA_TRIAL_S", 1.0)
+    monkeypatch.setattr(reduction, "WRONG_DATA_ATTEMPT_S", 1.0)
     monkeypatch.setattr(candidate, "GAP_S", 0.4)
     shutil.copy(fake_sets.__file__, "system.py")
     options = ["raftstorm.toml", "--param=bug=true", "--nemesis=compact,idle", "--time-limit=5", "--runs=1", "--seed=1"]

@@ -1,4 +1,4 @@
-"""Which states, moments and actions are combined, and the family, name and steps of each combination."""
+"""Which states, events and actions are combined, and the family, name and steps of each combination."""
 
 from dataclasses import replace
 
@@ -9,14 +9,14 @@ from raftstorm.harness.nemesis.commands import Heal, Inject, Load
 from raftstorm.harness.nemesis.program import Sleep, Until
 from raftstorm.harness.search.real.compositions import (
     ANY_WRITE,
-    ImmediateStrike,
-    TriggeredStrike,
+    ImmediateFault,
+    TriggeredFault,
     compositions,
 )
-from raftstorm.harness.search.real.items import Moment
+from raftstorm.harness.search.real.items import AwaitedEvent
+from raftstorm.harness.search.real.log_events import crash_point_in
+from raftstorm.harness.search.real.situations import CATCH_UP, STEADY
 from raftstorm.harness.search.real.states import HEALTHY, STATES, can_occur, replica_states, role_states
-from raftstorm.harness.trials.log_events import crash_point_in
-from raftstorm.harness.trials.situations import CATCH_UP, STEADY
 from tests.harness.search.real.contexts import TIMING, FixedRandom, application, cluster
 
 BY_NAME = {state.name: state for state in STATES}
@@ -27,23 +27,23 @@ BEHIND = BY_NAME["a node while a replica is behind"]
 WORKER = HEALTHY._replace(watched="worker", role="worker", makes_calls=True)
 
 
-def moment(event, situation=STEADY, occurrences=5, **fields):
-    return Moment(event, crash_point_in(event), frozenset({situation}), occurrences, **fields)
+def awaited(event, situation=STEADY, occurrences=5, **fields):
+    return AwaitedEvent(event, crash_point_in(event), frozenset({situation}), occurrences, **fields)
 
 
-LINE, ELECTED = moment("log saved"), moment("elected")
-SYNC, WRITE = moment("disk sync wal"), moment("disk write wal")
-AT_RISK = moment("disk sync wal; unsynced: new data of snap")
-REPLACING = moment("disk sync vote; unsynced: truncation of vote", replaces_a_file=True)
-RENAMED = moment("disk sync .; unsynced: renaming tmp to db")
+LINE, ELECTED = awaited("log saved"), awaited("elected")
+SYNC, WRITE = awaited("disk sync wal"), awaited("disk write wal")
+AT_RISK = awaited("disk sync wal; unsynced: new data of snap")
+REPLACING = awaited("disk sync vote; unsynced: truncation of vote", replaces_a_file=True)
+RENAMED = awaited("disk sync .; unsynced: renaming tmp to db")
 
 
 def strike(at, action="kill", victim="node", state=HEALTHY):
-    return TriggeredStrike(state, at, action, victim, "all nodes")
+    return TriggeredFault(state, at, action, victim, "all nodes")
 
 
 def at_once(action, victim, state=HEALTHY):
-    return ImmediateStrike(state, action, victim, "all nodes")
+    return ImmediateFault(state, action, victim, "all nodes")
 
 
 def trigger_steps(composition, context):
@@ -70,7 +70,7 @@ def trigger_steps(composition, context):
         (strike(SYNC, victim="all"), "coincidence at a crash point"),
         (strike(SYNC, "eio"), "disk error at a crash point"),
         (strike(SYNC, "eio", state=CATCHING_UP), "coincidence at a crash point"),
-        (strike(moment("disk sync snap", CATCH_UP), "eio", state=CATCHING_UP), "disk error at a crash point"),
+        (strike(awaited("disk sync snap", CATCH_UP), "eio", state=CATCHING_UP), "disk error at a crash point"),
         (strike(AT_RISK, "power"), "power failure with unsynced data"),
         (strike(RENAMED), "crash point at other times"),
     ],
@@ -195,7 +195,7 @@ def test_a_kill_follows_three_writes_after_a_disk_error_if_it_is_allowed(actions
 
 def triggered(at, actions, followers=2):
     context = cluster(followers, actions={action: action for action in actions.split()})
-    return [each for each in compositions(context, [at]) if isinstance(each, TriggeredStrike)]
+    return [each for each in compositions(context, [at]) if isinstance(each, TriggeredFault)]
 
 
 @pytest.mark.parametrize(
@@ -215,7 +215,7 @@ def test_only_worthwhile_strikes_are_composed(at, state, actions, expected):
 @pytest.mark.parametrize(("followers", "expected"), [(2, [("kill", "leader"), ("eio", "node")]), (0, [])])
 def test_a_request_is_interrupted_only_as_a_follower_stores_it(followers, expected):
     found = triggered(WRITE, "kill eio", followers)
-    assert [(each.action, each.victim) for each in found if each.moment is ANY_WRITE] == expected
+    assert [(each.action, each.victim) for each in found if each.awaited is ANY_WRITE] == expected
 
 
 def test_immediate_strikes_occur_once_in_each_steady_state():
@@ -233,8 +233,8 @@ def test_immediate_strikes_occur_once_in_each_steady_state():
 
 def test_only_the_roles_that_a_fault_may_target_are_struck():
     context = application(actions={"kill": "kill"}, can_target=lambda kind, role: role == "db")
-    found = compositions(context, [LINE, moment("log stopping", "kill")])
-    assert {each.state.name for each in found if isinstance(each, TriggeredStrike)} == {"db", "a node during kill"}
+    found = compositions(context, [LINE, awaited("log stopping", "kill")])
+    assert {each.state.name for each in found if isinstance(each, TriggeredFault)} == {"db", "a node during kill"}
 
 
 def test_the_states_of_the_replicas():

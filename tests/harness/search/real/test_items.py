@@ -2,17 +2,17 @@
 
 import pytest
 
-from raftstorm.harness.search.real.items import list_moments
+from raftstorm.harness.search.real.items import list_awaited_events
+from raftstorm.harness.search.real.situations import ELECTION, START_UP, STEADY
 from raftstorm.harness.search.real.timing import Observed
-from raftstorm.harness.trials.reach import Played, Reach
-from raftstorm.harness.trials.situations import ELECTION, START_UP, STEADY
+from raftstorm.results.bugs.main_phase import MainPhase, Played
 
 
-def moments(*events_by_run):
-    """Returns the moments by event, after runs of two episodes each."""
+def awaited_events(*events_by_run):
+    """Returns the events by event, after runs of two episodes each."""
     episodes = (Played("family", "name", 1, True),) * 2
-    runs = [Observed(frozenset(), Reach(seconds=1, events=events, episodes=episodes)) for events in events_by_run]
-    return {moment.event: moment for moment in list_moments(runs, frozenset())}
+    runs = [Observed(frozenset(), MainPhase(seconds=1, events=events, episodes=episodes)) for events in events_by_run]
+    return {awaited.event: awaited for awaited in list_awaited_events(runs, frozenset())}
 
 
 @pytest.mark.parametrize(
@@ -32,13 +32,13 @@ def moments(*events_by_run):
 )
 def test_an_unsynced_change_counts_only_where_it_may_do_harm(call, change, is_listed):
     event = f"disk {call}; unsynced: {change}"
-    assert (event in moments({event: {STEADY: 2}})) is is_listed
+    assert (event in awaited_events({event: {STEADY: 2}})) is is_listed
 
 
 @pytest.mark.parametrize(("count", "is_listed"), [(2, False), (3, True)])
 def test_a_change_that_is_seldom_unsynced_at_a_call_is_there_by_chance(count, is_listed):
     rare, usual = "disk sync wal; unsynced: new data of db", "disk sync db; unsynced: new data of db"
-    assert (rare in moments({rare: {STEADY: count}, usual: {STEADY: 12}})) is is_listed
+    assert (rare in awaited_events({rare: {STEADY: count}, usual: {STEADY: 12}})) is is_listed
 
 
 @pytest.mark.parametrize(
@@ -55,7 +55,7 @@ def test_a_change_that_is_seldom_unsynced_at_a_call_is_there_by_chance(count, is
 )
 def test_unsynced_content_replaces_a_file_by_a_truncation_or_a_rename(change, other_point, replaces):
     event = f"disk sync wal; unsynced: {change}"
-    assert moments({event: {STEADY: 2}, f"disk {other_point}": {STEADY: 2}})[event].replaces_a_file is replaces
+    assert awaited_events({event: {STEADY: 2}, f"disk {other_point}": {STEADY: 2}})[event].replaces_a_file is replaces
 
 
 @pytest.mark.parametrize(
@@ -76,5 +76,5 @@ def test_unsynced_content_replaces_a_file_by_a_truncation_or_a_rename(change, ot
     ],
 )
 def test_where_to_wait_for_an_event_that_one_of_the_runs_has_seen(event, counts, runs, situations):
-    moment = moments({event: counts}, *[{}] * (runs - 1)).get(event)
-    assert (moment and moment.situations) == situations
+    awaited = awaited_events({event: counts}, *[{}] * (runs - 1)).get(event)
+    assert (awaited and awaited.situations) == situations

@@ -13,8 +13,8 @@ import pytest
 
 from raftstorm.checkers.cluster.roles import Has
 from raftstorm.checkers.raft.scenario_log import Ending, Play
-from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.backends.local.backend import LocalBackend
+from raftstorm.harness.batch.cluster_task import plan_task
 from raftstorm.harness.cli.search_session import RealSession
 from raftstorm.harness.episodes.context import Background, RunContext, single_fault
 from raftstorm.harness.episodes.table import CRASH, LAG, TABLE
@@ -25,9 +25,11 @@ from raftstorm.harness.scenarios.catalog import SCENARIOS
 from raftstorm.harness.schedules import write_script
 from raftstorm.harness.schedules.episodes import in_a_row
 from raftstorm.harness.schedules.passes import keep_faults, repeat
-from raftstorm.harness.search.real.compositions import COINCIDENCES, TriggeredStrike, compositions
-from raftstorm.harness.search.real.items import list_moments, listed_events
+from raftstorm.harness.search.real.compositions import COINCIDENCES, TriggeredFault, compositions
+from raftstorm.harness.search.real.items import list_awaited_events, listed_events
 from raftstorm.harness.search.real.planner import Planner
+from raftstorm.harness.search.real.situations import CATCH_UP, ELECTION, OUTAGE, START_UP, STEADY
+from raftstorm.harness.search.real.space import read_space
 from raftstorm.harness.search.real.strategy import RealStrategy
 from raftstorm.harness.search.real.summary import add_up, item_rows
 from raftstorm.harness.search.real.timing import Observed, estimate_timing
@@ -35,17 +37,14 @@ from raftstorm.harness.search.search_page import render_search_page, totals_of
 from raftstorm.harness.search.search_store import SearchSettings, create_search
 from raftstorm.harness.shrink.real.episodes import backgrounds_of, into_episodes
 from raftstorm.harness.shrink.real.naming import describe_fault
-from raftstorm.harness.trials.reach import Played, Reach
-from raftstorm.harness.trials.real_trial import plan_trial
-from raftstorm.harness.trials.situations import CATCH_UP, ELECTION, OUTAGE, START_UP, STEADY
-from raftstorm.harness.trials.space import read_space
-from raftstorm.harness.trials.trial import OUTCOME_LINES, TrialOutcome
+from raftstorm.results.bugs.finished_run import RUN_LINES, FinishedRun, Outcome
+from raftstorm.results.bugs.main_phase import MainPhase, Played
 from raftstorm.results.storage.store import RunFolder
 from tests.command import command
 from tests.harness.search.real import compacting
 from tests.harness.search.real.contexts import cluster
 from tests.harness.search.real.fake_cluster import EVENTS, FakeRun, search
-from tests.harness.trials.findings import finding_of
+from tests.results.bugs.findings import finding_of
 
 pytestmark = pytest.mark.skipif("power" in LocalBackend.unavailable(), reason="this machine has no faulty disks")
 RENAMED = "disk sync .; unsynced: renaming tmp to db"
@@ -62,7 +61,7 @@ def long_search():
 
 
 def episodes(outcomes):
-    return [played for outcome in outcomes for played in outcome.reach.episodes]
+    return [played for outcome in outcomes for played in outcome.main_phase.episodes]
 
 
 @pytest.mark.heavy
@@ -70,8 +69,8 @@ def test_eight_runs_try_every_family_and_twelve_every_kind_of_fault():
     outcomes = long_search()[1][:8]
     assert not {each.family for each in episodes(outcomes[:3])} & {*COINCIDENCES}
     families = {name for name, total in add_up(outcomes).families.items() if total.episodes}
-    moments = ("during an election", "during start-up", "during catch-up", "at other times")
-    assert families >= {row.family for row in TABLE} | {f"crash point {moment}" for moment in moments}
+    awaited_events = ("during an election", "during start-up", "during catch-up", "at other times")
+    assert families >= {row.family for row in TABLE} | {f"crash point {awaited}" for awaited in awaited_events}
     assert families >= {"log event", "disk error at a crash point", "the system's own fault", *COINCIDENCES[:3]}
     assert {kind for outcome in long_search()[1][:12] for kind in outcome.faults} == {*space_of().kinds, "trigger"}
 
@@ -81,7 +80,7 @@ def test_eight_runs_try_every_family_and_twelve_every_kind_of_fault():
 )
 def test_a_plan_fits_its_run_where_episodes_are_known_to_be_slow(names, changed, is_trusted):
     """Otherwise the time limit cuts off the restarts, which come last."""
-    survey = Reach(seconds=30, episodes=tuple(Played("plain fault", name, 10.0, True) for name in names))
+    survey = MainPhase(seconds=30, episodes=tuple(Played("plain fault", name, 10.0, True) for name in names))
     planner = Planner(cluster(), [Observed(frozenset(changed), survey)], frozenset(), is_early=True)
     planned = len(planner.plan(length_s=40, limit_s=60))
     assert planned == 4 if is_trusted else planned > 8
@@ -92,9 +91,9 @@ def test_only_a_scenario_that_has_passed_replaces_its_row(ending):
     covered = {row.name: row.covered_by for row in TABLE if row.covered_by}
     assert {*covered.values()} <= {*SCENARIOS}
     plays = tuple(Play(name, ending) for name in covered.values())
-    scenarios = TrialOutcome(number=99, seed=0, verdict=Verdict.VALID, choices={"scenario": []}, scenarios=plays)
+    scenarios = FinishedRun(number=99, seed=0, outcome=Outcome.VALID, choices={"scenario": []}, scenarios=plays)
     strategy = RealStrategy(space_of(**{"time-limit": 5000}), [*long_search()[1][:4], scenarios])
-    left_out = {row.name for row in TABLE} - {episode.name for episode in strategy.trial(5, 5).episodes}
+    left_out = {row.name for row in TABLE} - {episode.name for episode in strategy.task(5, 5).episodes}
     assert left_out == ({*covered} if ending is Ending.PASSED else set())
 
 
@@ -120,8 +119,8 @@ def test_no_partition_needs_more_nodes_than_the_cluster_has(nodes, too_large):
 def test_no_trigger_waits_for_what_its_episode_or_the_settings_cannot_cause():
     for outcome in long_search()[1]:
         # The fake cluster's only catching up is from a snapshot, for which a deposed leader is not away long enough.
-        excused = sum("deposed" in each.name for each in outcome.reach.episodes)
-        assert len(outcome.reach.interrupted) >= len(outcome.reach.armed) - excused
+        excused = sum("deposed" in each.name for each in outcome.main_phase.episodes)
+        assert len(outcome.main_phase.interrupted) >= len(outcome.main_phase.armed) - excused
 
 
 def test_each_event_is_struck_at_before_any_is_struck_at_again():
@@ -140,7 +139,7 @@ def test_the_second_half_of_a_search_tries_what_the_first_did_not_and_pairs_come
 
 
 def moments_of(events):
-    return list_moments([Observed(frozenset(), Reach(seconds=1, events=events))], frozenset())
+    return list_awaited_events([Observed(frozenset(), MainPhase(seconds=1, events=events))], frozenset())
 
 
 @cache
@@ -172,8 +171,10 @@ def test_unsynced_things_are_listed_where_a_server_regularly_relies_on_them_and_
         "sync dir; unsynced: creating dir/a": 20,
         "rename d; unsynced: creating dir/a": 20,
     }
-    moments = moments_of({f"disk {point}": {CATCH_UP: count} for point, count in reversed(counts.items())})
-    listed = [str(each.point) for each in sorted(moments, key=lambda each: each.crash_order) if each.point.unsynced]
+    awaited_events = moments_of({f"disk {point}": {CATCH_UP: count} for point, count in reversed(counts.items())})
+    listed = [
+        str(each.point) for each in sorted(awaited_events, key=lambda each: each.crash_order) if each.point.unsynced
+    ]
     assert listed == [*counts][:6]
 
 
@@ -181,8 +182,8 @@ def test_unsynced_things_are_listed_where_a_server_regularly_relies_on_them_and_
 def test_a_crash_point_that_never_recurs_is_soon_forgotten(later_runs, paths):
     usual = {"disk sync wal": {ELECTION: 1}}
     seen = [usual | {"disk sync conf.vbyaxg": {ELECTION: 1}}, *[usual] * later_runs]
-    runs = [Observed(frozenset(), Reach(seconds=1, events=events)) for events in seen]
-    assert {each.point.path for each in list_moments(runs, frozenset())} == paths
+    runs = [Observed(frozenset(), MainPhase(seconds=1, events=events)) for events in seen]
+    assert {each.point.path for each in list_awaited_events(runs, frozenset())} == paths
 
 
 @pytest.mark.parametrize(
@@ -201,20 +202,20 @@ def test_a_crash_point_that_never_recurs_is_soon_forgotten(later_runs, paths):
 def test_a_line_is_awaited_only_where_it_is_likely_to_come(counts, situations):
     played = (Played("family", "name", 5, True),) * 10
     events = [{"log line": each} if each else {} for each in counts]
-    runs = [Observed(frozenset(), Reach(seconds=50, episodes=played, events=each)) for each in events]
-    assert [each.situations for each in list_moments(runs, frozenset())] == ([situations] if situations else [])
+    runs = [Observed(frozenset(), MainPhase(seconds=50, episodes=played, events=each)) for each in events]
+    assert [each.situations for each in list_awaited_events(runs, frozenset())] == ([situations] if situations else [])
 
 
 def test_a_line_about_an_absent_peer_is_awaited_on_any_node_while_a_replica_is_behind():
     found = compositions(context_of(), moments_of({"log sending a snapshot": {OUTAGE: 9}}))
-    assert {each.choices[0] for each in found if isinstance(each, TriggeredStrike)} == {
+    assert {each.choices[0] for each in found if isinstance(each, TriggeredFault)} == {
         "a node while a replica is behind"
     }
 
 
 def test_a_rare_line_comes_before_a_routine_one_unless_it_has_never_recurred():
-    moments = moments_of({"log once": {CATCH_UP: 1}, "log routine": {CATCH_UP: 90}, "log rare": {CATCH_UP: 3}})
-    assert [each.event for each in sorted(moments, key=lambda m: m.crash_order)] == [
+    awaited_events = moments_of({"log once": {CATCH_UP: 1}, "log routine": {CATCH_UP: 90}, "log rare": {CATCH_UP: 3}})
+    assert [each.event for each in sorted(awaited_events, key=lambda m: m.crash_order)] == [
         "log rare",
         "log routine",
         "log once",
@@ -281,67 +282,67 @@ def test_families_share_the_time_so_that_a_slow_recovery_and_a_repetition_are_ra
 
 def test_a_family_counts_as_tried_only_if_its_faults_took_effect():
     outcome = long_search()[1][1]
-    first, *others = outcome.reach.episodes
+    first, *others = outcome.main_phase.episodes
     missed = [msgspec.structs.replace(each, complete=False) for each in others]
-    reach = msgspec.structs.replace(outcome.reach, episodes=(first, *missed))
-    assert add_up([msgspec.structs.replace(outcome, reach=reach)]).coverage().startswith("1 of ")
+    main_phase = msgspec.structs.replace(outcome.main_phase, episodes=(first, *missed))
+    assert add_up([msgspec.structs.replace(outcome, main_phase=main_phase)]).coverage().startswith("1 of ")
 
 
 def test_two_of_the_first_runs_are_saturated_and_later_ones_vary_the_load_the_latency_and_the_power_semantics():
-    trials = long_search()[0]
-    assert [trial.background for trial in trials[:3]] == ["", "light load", ""]
-    assert {trial.background for trial in trials} >= {
+    tasks = long_search()[0]
+    assert [task.background for task in tasks[:3]] == ["", "light load", ""]
+    assert {task.background for task in tasks} >= {
         "trickle",
         "light load, idle",
         "light load, latency",
         "trickle, latency",
     }
-    for trial in trials:
-        rates = {load.per_second for _, load in trial.script.timetable.changes}
-        assert (trial.choices["rate"] < 20) == ("trickle" in trial.background)
-        assert 0 not in rates or "idle" in trial.background
-        backgrounds = [describe_fault(each) for each in backgrounds_of(trial.script)]
-        assert backgrounds == ["slow links"] * ("latency" in trial.background)
-    assert any(Load(0) in [change for _, change in trial.script.timetable.changes] for trial in trials)
-    assert 0 < sum(trial.script.has_strict_power for trial in trials) < len(trials) / 5
+    for task in tasks:
+        rates = {load.per_second for _, load in task.script.timetable.changes}
+        assert (task.choices["rate"] < 20) == ("trickle" in task.background)
+        assert 0 not in rates or "idle" in task.background
+        backgrounds = [describe_fault(each) for each in backgrounds_of(task.script)]
+        assert backgrounds == ["slow links"] * ("latency" in task.background)
+    assert any(Load(0) in [change for _, change in task.script.timetable.changes] for task in tasks)
+    assert 0 < sum(task.script.has_strict_power for task in tasks) < len(tasks) / 5
 
 
 def test_a_given_rate_stays_as_it_is():
-    assert not any(trial.script.timetable.changes for trial in search(space_of(rate=50), 8)[0])
+    assert not any(task.script.timetable.changes for task in search(space_of(rate=50), 8)[0])
 
 
 def test_a_stored_schedule_keeps_each_change_of_the_load_with_its_episode(tmp_path):
-    for trial in filter(lambda trial: trial.script.changes_load, long_search()[0]):
-        (tmp_path / "schedule.toml").write_text(write_script(trial.script))
-        experiment = msgspec.structs.replace(trial.experiment, schedule=str(tmp_path / "schedule.toml"))
-        stored = into_episodes(plan_trial(replace(trial, experiment=experiment)).script)
-        for planned, episode in zip(trial.episodes, stored.episodes, strict=True):
+    for task in filter(lambda task: task.script.changes_load, long_search()[0]):
+        (tmp_path / "schedule.toml").write_text(write_script(task.script))
+        experiment = msgspec.structs.replace(task.experiment, schedule=str(tmp_path / "schedule.toml"))
+        stored = into_episodes(plan_task(replace(task, experiment=experiment)).script)
+        for planned, episode in zip(task.episodes, stored.episodes, strict=True):
             twice = repeat(keep_faults(stored, {fault.id for fault in episode.faults}), 2, 0).numbered()
             loads = [step for step in planned.steps if isinstance(step, Load)]
             assert [change for _, change in twice.timetable.changes] == 2 * loads
-            FakeRun(replace(trial, script=twice), 2, 0).play()
+            FakeRun(replace(task, script=twice), 2, 0).play()
 
 
 def test_most_runs_have_the_first_safe_values_and_some_the_defaults():
-    settings = Counter(tuple(trial.choices["param"]) for trial in long_search()[0])
+    settings = Counter(tuple(task.choices["param"]) for task in long_search()[0])
     assert settings[("threshold=2",)] > 3 * settings[()] > 0
 
 
 def test_episodes_wait_only_for_the_cluster_and_restarts_come_last():
-    for trial in long_search()[0][1:]:
-        firsts = [fault for fault in trial.script.spans if fault.episode]
+    for task in long_search()[0][1:]:
+        firsts = [fault for fault in task.script.spans if fault.episode]
         assert all(fault.begin_when.all_nodes and not fault.begin_when.served_share for fault in firsts)
-        assert "idle" in trial.background or all(fault.begin_when.writes for fault in firsts)
-        kinds = [{fault.kind for fault in episode.faults} for episode in trial.episodes]
+        assert "idle" in task.background or all(fault.begin_when.writes for fault in firsts)
+        kinds = [{fault.kind for fault in episode.faults} for episode in task.episodes]
         last_partition = max((index for index, each in enumerate(kinds) if each == {"partition"}), default=0)
         assert not any("kill" in each for each in kinds[:last_partition])
 
 
 def test_every_schedule_is_valid_and_is_read_back_as_it_was(tmp_path):
-    for trial in long_search()[0][:14]:
-        (tmp_path / "schedule.toml").write_text(write_script(trial.script))
-        experiment = msgspec.structs.replace(trial.experiment, schedule=str(tmp_path / "schedule.toml"))
-        assert plan_trial(replace(trial, experiment=experiment)).script.timetable == trial.script.timetable
+    for task in long_search()[0][:14]:
+        (tmp_path / "schedule.toml").write_text(write_script(task.script))
+        experiment = msgspec.structs.replace(task.experiment, schedule=str(tmp_path / "schedule.toml"))
+        assert plan_task(replace(task, experiment=experiment)).script.timetable == task.script.timetable
 
 
 def test_a_system_without_a_leader_gets_the_rows_that_need_none():
@@ -352,23 +353,23 @@ def test_a_system_without_a_leader_gets_the_rows_that_need_none():
 
 def test_a_run_that_is_still_going_counts_for_the_next():
     strategy = RealStrategy(space_of(), long_search()[1][:1])
-    first, second = ({each.name for each in strategy.trial(number, 7).episodes} for number in (1, 2))
+    first, second = ({each.name for each in strategy.task(number, 7).episodes} for number in (1, 2))
     assert not first & second & {row.name for row in TABLE if row.family in (LAG, CRASH)}
 
 
 def test_episodes_that_exceed_the_time_limit_leave_room_for_the_others():
-    trials, _ = search(space_of(nemesis="pause", **{"time-limit": 3}), 8)
-    assert all(trial.script.faults for trial in trials)
+    tasks, _ = search(space_of(nemesis="pause", **{"time-limit": 3}), 8)
+    assert all(task.script.faults for task in tasks)
 
 
 def test_a_search_ends_within_its_time():
     spent_s = []
 
-    def run(trials, tick):
-        for trial in trials:
-            outcome = FakeRun(trial, 2, 0).play()
-            spent_s.append(outcome.wall_s - max(0, outcome.reach.seconds - trial.choices["time-limit"]))
-            yield trial, outcome
+    def run(tasks, tick):
+        for task in tasks:
+            outcome = FakeRun(task, 2, 0).play()
+            spent_s.append(outcome.seconds - max(0, outcome.main_phase.seconds - task.choices["time-limit"]))
+            yield task, outcome
 
     strategy = RealStrategy(space_of(), [], lambda: 100 - sum(spent_s))
     list(strategy.run(SimpleNamespace(run=run), zip(range(20), count()), lambda: False, lambda: None))
@@ -383,19 +384,19 @@ def test_the_next_night_knows_everything_that_was_tried(tmp_path, monkeypatch):
     search_record.save_record(run, tuple(outcomes))
     kept = search_record.load_record(run)
     assert len(kept) == 3
-    assert RealStrategy(space_of(), kept).trial(3, 1).episodes[0].family == "plain fault", "it is surveyed again"
+    assert RealStrategy(space_of(), kept).task(3, 1).episodes[0].family == "plain fault", "it is surveyed again"
     assert {each.choices for each in episodes(kept)} == {each.choices for each in episodes(outcomes)}
     assert {row.event for row in item_rows(kept) if row.fired} >= {"log replaying", "disk rename snap"}
 
 
 def test_the_summary_stays_short_and_the_page_accounts_for_the_time(tmp_path):
     *outcomes, last = long_search()[1]
-    reach = msgspec.structs.replace(last.reach, armed=(("log <never>", "kill"),))
-    outcomes += [msgspec.structs.replace(last, reach=reach, verdict=last.verdict.UNKNOWN, reasons=("slow",))] * 20
+    main_phase = msgspec.structs.replace(last.main_phase, armed=(("log <never>", "kill"),))
+    outcomes += [msgspec.structs.replace(last, main_phase=main_phase, outcome=Outcome.UNKNOWN, reasons=("slow",))] * 20
     store = create_search(tmp_path / "search", SearchSettings(options={}, first_seed=1, real=True, version="1"))
-    (store.folder / "trials.jsonl").write_bytes(b"".join(map(OUTCOME_LINES.encode, outcomes)))
+    (store.folder / "trials.jsonl").write_bytes(b"".join(map(RUN_LINES.encode, outcomes)))
     space = space_of(system="etcd", expected=["stale read", "lease expired late", "missed at compaction"])
-    explorer = SimpleNamespace(totals=totals_of(outcomes), journal_error="", keep_going=False, coverage=None)
+    explorer = SimpleNamespace(totals=totals_of(outcomes), stop_reason="", keep_going=False, coverage=None)
     lines = [*RealSession(space.plan.experiment, store, explorer, space, None, None, False).summary()]
     assert lines[0].startswith("VALID")
     assert len(lines) <= 7 + 5  # the scenarios and the table have five, and the command adds the path of the report
@@ -403,7 +404,7 @@ def test_the_summary_stays_short_and_the_page_accounts_for_the_time(tmp_path):
     page = render_search_page(store)
     assert "log &lt;never&gt;" in page
     *parts, total = (int(row.partition("</td></tr>")[0].rpartition(">")[2]) for row in page.split('class="time"')[1:])
-    assert total == round(sum(outcome.wall_s for outcome in outcomes))
+    assert total == round(sum(outcome.seconds for outcome in outcomes))
     assert sum(parts) == pytest.approx(total, abs=len(parts) / 2)
 
 
@@ -491,18 +492,18 @@ def test_after_a_disk_error_a_server_writes_on_before_it_is_restarted():
 
 def test_errors_come_first_at_the_usual_write_and_crashes_at_the_rare_call():
     context = context_of()
-    moments = moments_of(
+    awaited_events = moments_of(
         {"disk write wal": {STEADY: 90}, "disk write meta": {STEADY: 5}, "disk rename db": {STEADY: 99}}
     )
     ordered = sorted(
-        (each for each in compositions(context, moments) if isinstance(each, TriggeredStrike)),
+        (each for each in compositions(context, awaited_events) if isinstance(each, TriggeredFault)),
         key=lambda each: each.priority,
     )
 
     def points(action):
         return [
             *dict.fromkeys(
-                str(each.moment.point) for each in ordered if each.action == action and each.moment.occurrences
+                str(each.awaited.point) for each in ordered if each.action == action and each.awaited.occurrences
             )
         ]
 
@@ -570,8 +571,8 @@ def test_a_background_needs_an_episode():
 def test_the_episode_that_a_crash_followed_is_avoided_in_most_runs(number, avoided):
     calibration = long_search()[1][0]
     crash = finding_of("server-exits", "node-failed", "panic", after=("restart",), episode=1, hides_others=True)
-    failed = msgspec.structs.replace(calibration, verdict=Verdict.INVALID, findings=(crash,))
-    assert RealStrategy(space_of(), [failed]).trial(number, 1).avoided == avoided
+    failed = msgspec.structs.replace(calibration, outcome=Outcome.INVALID, failures=(crash,))
+    assert RealStrategy(space_of(), [failed]).task(number, 1).avoided == avoided
 
 
 @pytest.mark.parametrize(

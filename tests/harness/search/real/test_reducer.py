@@ -9,30 +9,30 @@ import pytest
 from msgspec.structs import replace
 
 from raftstorm.checkers.raft.scenario_log import Ending, Play
-from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.batch.progress import BatchProgress
 from raftstorm.harness.nemesis.power import TORN_ON_ONE
-from raftstorm.harness.search.bugs import Reduction, waiting_for_measurement
 from raftstorm.harness.search.real import reduction
 from raftstorm.harness.search.real.reduction import Reducer
+from raftstorm.harness.search.real.reduction_queue import waiting_for_measurement
 from raftstorm.harness.search.search_store import SearchSettings, create_search
-from raftstorm.harness.shrink.real import search, trials
+from raftstorm.harness.shrink.real import search
+from raftstorm.harness.shrink.real.attempt import Attempt, Target
 from raftstorm.harness.shrink.real.recording import Recording
 from raftstorm.harness.shrink.real.search import Rate
-from raftstorm.harness.shrink.real.trials import FinishedTrial
-from raftstorm.harness.trials.occurrences import occurrences_in
-from raftstorm.harness.trials.trial import TrialOutcome
 from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.analysis.likeness import (
     Repeats,
     is_same,
 )
 from raftstorm.results.analysis.triggers import classes_in
-from raftstorm.results.nightly.journal_entry import ShortSchedule
+from raftstorm.results.bugs.bug_list import Reduction
+from raftstorm.results.bugs.finished_run import FinishedRun, Outcome
+from raftstorm.results.bugs.occurrences import occurrences_in
+from raftstorm.results.bugs.short_schedule import ShortSchedule
 from raftstorm.results.storage.store import RunFolder
 from tests.harness.search.real.contexts import cluster
 from tests.harness.shrink.real.test_search import timeline
-from tests.harness.trials.findings import finding_of
+from tests.results.bugs.findings import finding_of
 
 OVERHEAD_S = 8
 """With this, a round takes 20 s."""
@@ -49,12 +49,12 @@ def crash(after, **fields):
 
 def runs_with(*findings):
     return [
-        TrialOutcome(number=number, seed=1, verdict=Verdict.INVALID, findings=(finding,))
+        FinishedRun(number=number, seed=1, outcome=Outcome.INVALID, failures=(finding,))
         for number, finding in enumerate(findings)
     ]
 
 
-TRIED = Reduction(source=99, failure=lost().failure, trials=1, trigger="network or process fault")
+TRIED = Reduction(source=99, failure=lost().failure, attempts=1, trigger="network or process fault")
 
 
 @pytest.mark.parametrize(
@@ -85,9 +85,9 @@ def test_at_most_three_headings_share_the_time():
 @pytest.fixture
 def shrinker(monkeypatch):
     """The mock of the shrinker's class. By default it finds no schedule."""
-    mock = Mock(return_value=SimpleNamespace(shrink=lambda: None, trials=[], target=None))
+    mock = Mock(return_value=SimpleNamespace(shrink=lambda: None, attempts=[], target=None))
     monkeypatch.setattr(reduction, "RealShrinker", mock)
-    monkeypatch.setattr(reduction, "plan_trial", lambda trial: None)
+    monkeypatch.setattr(reduction, "plan_task", lambda attempt: None)
     monkeypatch.setattr(reduction, "read_recording", lambda *_: Recording(timeline=timeline(), length_s=30))
     monkeypatch.setattr(RunFolder, "verdict", lambda folder: {})
     return mock
@@ -106,7 +106,7 @@ def reduce(reducer, finding):
 
 
 @pytest.mark.parametrize(
-    ("finding", "harsher_crashes", "trial_s"),
+    ("finding", "harsher_crashes", "attempt_s"),
     [
         (lost(), {"kill": "all"}, 18),
         (lost("queue", ("fault", "kill")), {}, 18),
@@ -115,11 +115,11 @@ def reduce(reducer, finding):
         (crash((*POWER, "kill"), cannot_restart=True), {"power": TORN_ON_ONE}, 12),
     ],
 )
-def test_what_the_shrinker_may_try(reducer, shrinker, finding, harsher_crashes, trial_s):
+def test_what_the_shrinker_may_try(reducer, shrinker, finding, harsher_crashes, attempt_s):
     reducer.reductions.append(TRIED)
     reduce(reducer, finding)
     recording = Recording(timeline=timeline(), length_s=30, settings=[], harsher_crashes=harsher_crashes)
-    assert (shrinker.call_args.args[3], shrinker.call_args.kwargs["trial_s"]) == (recording, trial_s)
+    assert (shrinker.call_args.args[3], shrinker.call_args.kwargs["attempt_s"]) == (recording, attempt_s)
 
 
 def test_no_torn_write_is_tried_if_the_run_struck_at_a_crash_point(reducer, shrinker, monkeypatch):
@@ -157,7 +157,7 @@ def test_a_schedule_and_its_run_are_kept_unless_it_never_failed_again(
 
     schedule = ShortSchedule(
         failure=lost().failure,
-        sighting=ObservedFailure(lost().failure),
+        observation=ObservedFailure(lost().failure),
         text="",
         options={},
         size="",
@@ -176,21 +176,23 @@ def test_a_schedule_and_its_run_are_kept_unless_it_never_failed_again(
     assert [path.name for path in folder.iterdir()] == reproducers == kept
 
 
-def test_the_first_trial_with_a_new_symptom_or_a_new_known_class_becomes_a_run(
+def test_the_first_attempt_with_a_new_symptom_or_a_new_known_class_becomes_a_run(
     reducer, shrinker, tmp_path, monkeypatch
 ):
     unknown_class = (*POWER, "kill")
     new_class, new_symptom = lost(after=POWER), lost("queue", unknown_class)
     shown = runs_with(lost(), lost(after=unknown_class), new_class, new_class, new_symptom, new_symptom)
-    trial = RunFolder(tmp_path / "trial")
-    trial.path.mkdir()
-    trial.save_run({"name": "trial"})
-    shrinker.return_value.trials = [FinishedTrial(each.number, None, trial.path, each, []) for each in shown]
+    attempt = RunFolder(tmp_path / "trial")
+    attempt.path.mkdir()
+    attempt.save_run({"name": "trial"})
+    shrinker.return_value.attempts = [Attempt(each.number, None, attempt.path, each, []) for each in shown]
     checked, lines = [], []
-    monkeypatch.setattr(trials, "check_run", lambda folder: checked.append(folder.run()["name"]))
+    monkeypatch.setattr(
+        "raftstorm.harness.shrink.real.attempt.check_run", lambda folder: checked.append(folder.run()["name"])
+    )
     reducer.progress.echo = lines.append
     runs = reduce(reducer, lost())
-    assert [(run.number, *run.findings) for run in runs] == [(10, new_class), (11, new_symptom)]
+    assert [(run.number, *run.unexpected) for run in runs] == [(10, new_class), (11, new_symptom)]
     assert checked == [reducer.store.run_path(run).name for run in runs]
     assert lines == [
         "reducing lost of run 0, for up to 300 s",
@@ -204,18 +206,18 @@ def test_the_first_trial_with_a_new_symptom_or_a_new_known_class_becomes_a_run(
 def test_another_scenario_is_measured_only_while_the_failure_has_no_reliable_one(reducer, failed, again):
     def run(number, name):
         plays = (Play(name, Ending.VIOLATED),)
-        return TrialOutcome(number=number, seed=1, verdict=Verdict.INVALID, findings=(lost(),), scenarios=plays)
+        return FinishedRun(number=number, seed=1, outcome=Outcome.INVALID, failures=(lost(),), scenarios=plays)
 
     size = {"text": "", "options": {}, "size": "", "failed": failed, "runs": 6}
-    sighting = ObservedFailure(lost().failure, classes=classes_in(KILL))
+    observation = ObservedFailure(lost().failure, classes=classes_in(KILL))
     schedule = ShortSchedule(
-        failure=lost().failure, sighting=sighting, circumstances=KILL, scenarios=("first",), **size
+        failure=lost().failure, observation=observation, circumstances=KILL, scenarios=("first",), **size
     )
     reducer.reductions.append(Reduction(source=0, failure=lost().failure, schedule=schedule))
     runs = [run(0, "first"), run(1, "first"), run(2, "second")]
     assert [each.outcome.number for each, _ in waiting_for_measurement(runs, reducer.reductions)] == [2] * again
-    trial = FinishedTrial(1, None, None, runs[2], [])
-    assert [*reducer._with_new_failures([trial, trial], runs[:1])] == [trial] * again
+    attempt = Attempt(1, None, None, runs[2], [])
+    assert [*reducer._with_new_failures([attempt, attempt], runs[:1])] == [attempt] * again
 
 
 @pytest.mark.parametrize(
@@ -223,25 +225,25 @@ def test_another_scenario_is_measured_only_while_the_failure_has_no_reliable_one
 )
 def test_measuring_a_scenario_leaves_time_for_a_search_that_goes_on(budget_s, goes_on, seconds):
     plays = (Play("first", Ending.VIOLATED, begin=0, end=10**10),)
-    run = TrialOutcome(number=0, seed=1, verdict=Verdict.INVALID, findings=(lost(),), scenarios=plays)
+    run = FinishedRun(number=0, seed=1, outcome=Outcome.INVALID, failures=(lost(),), scenarios=plays)
     reducer = Reducer(None, None, None, BatchProgress(now_s=lambda: 0, budget_s=budget_s), [], not goes_on)
     assert round(reducer.due([run], OVERHEAD_S).seconds) == seconds
 
 
 @pytest.mark.parametrize("jobs", [1, 2])
-def test_bugs_take_turns_and_a_scenario_that_passes_its_first_trials_waits_for_the_others(jobs):
+def test_bugs_take_turns_and_a_scenario_that_passes_its_first_attempts_waits_for_the_others(jobs):
     shown = {"by chance": lost(), "also by chance": lost(), "another bug": lost("queue")}
     runs = [
-        TrialOutcome(
-            number=at, seed=1, verdict=Verdict.INVALID, findings=(found,), scenarios=(Play(name, Ending.VIOLATED),)
+        FinishedRun(
+            number=at, seed=1, outcome=Outcome.INVALID, failures=(found,), scenarios=(Play(name, Ending.VIOLATED),)
         )
         for at, (name, found) in enumerate(shown.items())
     ]
     reducer, attempts = Reducer(None, None, None, BatchProgress(now_s=lambda: 0, budget_s=600), []), []
     while due := reducer.due(runs, OVERHEAD_S):
         attempts.append((source := due.occurrence.outcome.number, due.is_patient))
-        trials = 4 if due.is_patient else jobs
-        reducer.reductions.append(Reduction(source=source, failure=due.occurrence.failure, trials=trials))
+        made = 4 if due.is_patient else jobs
+        reducer.reductions.append(Reduction(source=source, failure=due.occurrence.failure, attempts=made))
     assert attempts == [(0, False), (2, False), (1, False), (2, True), (0, True), (1, True)]
 
 
@@ -257,9 +259,9 @@ def test_bugs_take_turns_and_a_scenario_that_passes_its_first_trials_waits_for_t
 )
 def test_in_a_scenario_a_vague_anomaly_and_a_clear_one_are_the_same_failure(target, shown, is_scenario, counts):
     findings = (finding_of(f"{workload}: checker", kind, "") for workload, kind in map(str.split, (target, shown)))
-    source, trial = runs_with(*findings)
+    source, attempt = runs_with(*findings)
     [occurrence] = occurrences_in([source])
-    same = trials.Target(occurrence.sighting, is_scenario).reproductions(trial)
+    same = Target(occurrence.observation, is_scenario).reproductions(attempt)
     assert bool(same) is counts
-    expected = (replace(each.sighting, failure=replace(each.failure, pattern="known")) for each in same)
-    assert not any(is_same(occurrence.sighting, seen, Repeats.SCENARIO) for seen in expected)
+    expected = (replace(each.observation, failure=replace(each.failure, pattern="known")) for each in same)
+    assert not any(is_same(occurrence.observation, seen, Repeats.SCENARIO) for seen in expected)

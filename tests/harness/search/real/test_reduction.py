@@ -22,13 +22,13 @@ from raftstorm.harness.search.real.summary import avoided_in
 from raftstorm.harness.search.search_store import SearchSettings, create_search
 from raftstorm.harness.shrink.real.episodes import into_episodes
 from raftstorm.harness.shrink.real.recording import Recording
-from raftstorm.harness.trials.occurrences import occurrences_in
-from raftstorm.harness.trials.trial import TrialOutcome
 from raftstorm.results.analysis.triggers import classes_in
+from raftstorm.results.bugs.finished_run import FinishedRun, Outcome
+from raftstorm.results.bugs.occurrences import occurrences_in
 from tests.harness.search.real.fake_cluster import FakeRun
 from tests.harness.search.real.test_planner import space_of
 from tests.harness.shrink.real.test_search import timeline
-from tests.harness.trials.findings import finding_of
+from tests.results.bugs.findings import finding_of
 from tests.sampling import sizes
 
 pytestmark = [
@@ -90,28 +90,28 @@ class Search(Reducer):
         self.outcomes += [outcome for _, outcome in strategy.run(self, runs, progress.should_stop, lambda: None)]
         self.entries = bug_entries(store, self.outcomes)
 
-    def run(self, trials, tick):
-        for trial in trials:
-            outcome = self.with_failures(FakeRun(trial, 2, 0).play(), trial)
-            self.now_s += outcome.wall_s
-            if trial.path:
-                self.reducing_s += outcome.wall_s
+    def run(self, attempts, tick):
+        for attempt in attempts:
+            outcome = self.with_failures(FakeRun(attempt, 2, 0).play(), attempt)
+            self.now_s += outcome.seconds
+            if attempt.path:
+                self.reducing_s += outcome.seconds
             else:
-                self.scripts[trial.number] = trial.script
-            yield trial, outcome
+                self.scripts[attempt.number] = attempt.script
+            yield attempt, outcome
 
-    def _store_as_run(self, trial, number):
-        self.scripts[number] = trial.schedule.script
-        return msgspec.structs.replace(super()._store_as_run(trial, number), reach=None)
+    def _store_as_run(self, attempt, number):
+        self.scripts[number] = attempt.schedule.script
+        return msgspec.structs.replace(super()._store_as_run(attempt, number), main_phase=None)
 
-    def with_failures(self, outcome, trial):
+    def with_failures(self, outcome, attempt):
         findings = {}
         for bug in self.bugs:
-            episodes = [*enumerate(into_episodes(trial.script).episodes)] if bug.is_triggered else [(None, None)]
+            episodes = [*enumerate(into_episodes(attempt.script).episodes)] if bug.is_triggered else [(None, None)]
             for position, episode in episodes:
                 if (episode is None or bug.is_triggered(episode)) and self.rng.random() < bug.chance:
                     for symptom in bug.symptoms:
-                        after = bug.after if trial.script.faults else ("no fault",)
+                        after = bug.after if attempt.script.faults else ("no fault",)
                         fields = {
                             "after": after,
                             "classes": classes_in(after),
@@ -122,7 +122,7 @@ class Search(Reducer):
         expected = tuple(each for each in findings.values() if each.failure.pattern)
         unexpected = tuple(each for each in findings.values() if not each.failure.pattern)
         verdict = Verdict.INVALID if unexpected else Verdict.VALID
-        return msgspec.structs.replace(outcome, verdict=verdict, findings=unexpected, expected=expected)
+        return msgspec.structs.replace(outcome, outcome=Outcome(verdict), failures=unexpected + expected)
 
     def _read(self, occurrence, template):
         script = self.scripts[template.number]
@@ -135,7 +135,7 @@ class Search(Reducer):
 
 
 def hiding(outcomes):
-    return [any(finding.hides_others for finding in (*each.findings, *each.expected)) for each in outcomes]
+    return [any(finding.hides_others for finding in each.failures) for each in outcomes]
 
 
 def test_three_bugs_are_three_entries_worst_first_each_with_its_schedule(tmp_path):
@@ -164,19 +164,19 @@ def test_three_bugs_are_three_entries_worst_first_each_with_its_schedule(tmp_pat
 )
 def test_wrong_data_is_tried_with_a_crash_of_all_nodes_only_if_it_came_after_a_restart(after, variants):
     lost = data("register", "lost-write", after=after)
-    [occurrence] = occurrences_in([TrialOutcome(seed=1, verdict=Verdict.INVALID, findings=(lost,))])
-    reducer = Reducer(space_of(), store=None, trials=None, progress=BatchProgress(), reductions=[])
+    [occurrence] = occurrences_in([FinishedRun(seed=1, outcome=Outcome.INVALID, failures=(lost,))])
+    reducer = Reducer(space_of(), store=None, runner=None, progress=BatchProgress(), reductions=[])
     assert {*reducer._harsher_crashes(occurrence, Recording(timeline=timeline(), length_s=30)).values()} == variants
 
 
 def test_what_hides_other_failures_is_avoided_ever_more_widely_and_also_after_resuming(tmp_path):
     first = Search(tmp_path / "search", [GHOST_LEADER], minutes=10)
-    assert "partition faults on the leader" in first.outcomes[-1].reach.avoided
+    assert "partition faults on the leader" in first.outcomes[-1].main_phase.avoided
     resumed = Search(None, [GHOST_LEADER], minutes=20, earlier=first)
     later = resumed.outcomes[len(first.outcomes) :]
     assert 0 < sum(hiding(later)) <= ceil(len(later) / 12)
     assert (len(resumed.entries), resumed.reducing_s) == (1, 0)
-    assert any("kill the leader" in each.name for outcome in later for each in outcome.reach.episodes)
+    assert any("kill the leader" in each.name for outcome in later for each in outcome.main_phase.episodes)
 
 
 def test_an_expected_failure_is_avoided_without_being_reduced(tmp_path):
@@ -247,22 +247,22 @@ def test_failures_that_do_not_recur_leave_time_for_the_other_bugs(tmp_path):
     assert [bool(entry.schedule) for entry in entries] == [True, False, False]
 
 
-def test_a_failure_that_only_a_trial_has_shown_is_listed(tmp_path):
+def test_a_failure_that_only_an_attempt_has_shown_is_listed(tmp_path):
     repeats = Counter()
 
-    def is_repeated(episode):  # only a trial plays the same episode so often
+    def is_repeated(episode):  # only an attempt plays the same episode so often
         repeats[episode.name] += 1
         return isolates_leader(episode) and repeats[episode.name] == 4
 
     class Counting(Search):
-        def with_failures(self, outcome, trial):
+        def with_failures(self, outcome, attempt):
             repeats.clear()
-            return super().with_failures(outcome, trial)
+            return super().with_failures(outcome, attempt)
 
     worn_out = Planted((crash("worn out"),), is_repeated, ("failover", "fault"))
     search = Counting(tmp_path / "search", [FAILED_WRITE, worn_out], minutes=12)
-    [kept] = [each for each in search.outcomes if each.reach is None]
-    assert "worn out" in [finding.failure.site for finding in kept.findings]
+    [kept] = [each for each in search.outcomes if each.main_phase is None]
+    assert "worn out" in [finding.failure.site for finding in kept.unexpected]
     assert len({each.number for each in search.outcomes}) == len(search.outcomes)
     assert any("worn out" in entry.group.title + entry.also_as for entry in search.entries)
 
@@ -271,19 +271,19 @@ def test_a_schedule_that_never_fails_again_is_not_kept(tmp_path):
     twice = iter([True, True])
 
     class Lucky(Search):
-        def with_failures(self, outcome, trial):
-            is_due = trial.script.faults and (trial.path or not self.scripts) and next(twice, False)
-            return super().with_failures(outcome, trial) if is_due else outcome
+        def with_failures(self, outcome, attempt):
+            is_due = attempt.script.faults and (attempt.path or not self.scripts) and next(twice, False)
+            return super().with_failures(outcome, attempt) if is_due else outcome
 
     lost = Planted((data("set", "lost"),), lambda _: True, ("failover", "fault"))
     [entry] = Lucky(tmp_path / "search", [lost], minutes=20).entries
-    assert (entry.schedule, entry.trials > 3) == (None, True)
+    assert (entry.schedule, entry.attempts > 3) == (None, True)
 
 
 def test_a_heading_that_was_tried_leaves_time_for_a_new_one_until_the_end(tmp_path):
     search = Search(tmp_path / "search", [FAILED_WRITE._replace(chance=1)], minutes=20)
     again = data("queue", "lost", after=(FAILED_WRITE.after,))
-    outcomes = [TrialOutcome(number=99, seed=1, verdict=Verdict.INVALID, findings=(again,))]
+    outcomes = [FinishedRun(number=99, seed=1, outcome=Outcome.INVALID, failures=(again,))]
     allowed = []
     for now_s, spent_s in ((300, 100), (300, 250), (900, 250)):
         search.now_s, search._spent_s = now_s, spent_s
@@ -300,11 +300,11 @@ def test_a_loss_in_a_power_failure_gets_its_own_schedule_beside_one_at_a_failove
     )
 
     class Both(Search):
-        def with_failures(self, outcome, trial):
+        def with_failures(self, outcome, attempt):
             """A run shows only the loss that comes first."""
-            episodes, bugs = into_episodes(trial.script).episodes, (in_power_failure, at_failover)
+            episodes, bugs = into_episodes(attempt.script).episodes, (in_power_failure, at_failover)
             self.bugs = [bug for episode in episodes for bug in bugs if bug.is_triggered(episode)][:1]
-            return super().with_failures(outcome, trial)
+            return super().with_failures(outcome, attempt)
 
     entries = Both(tmp_path / "search", [], minutes=minutes).entries
     assert [(entry.patterns, "power" in entry.trigger, entry.also_covers) for entry in entries] == [
@@ -335,13 +335,13 @@ def test_a_failed_restart_with_another_error_is_listed_but_never_substituted(min
     errors = count()
 
     class Torn(Search):
-        def with_failures(self, outcome, trial):
+        def with_failures(self, outcome, attempt):
             error = crash(f"bad byte {'x' * next(errors)}", cannot_restart=True)
             self.bugs = [
                 Planted((error,), lambda e: TORN_VOTE.is_triggered(e) and "unsynced" in e.name, TORN_VOTE.after)
             ]
-            return super().with_failures(outcome, trial)
+            return super().with_failures(outcome, attempt)
 
     search = Torn(tmp_path / "search", [], minutes=minutes)
     assert {each.schedule for each in search.reductions} == {None}
-    assert len(search.entries) > search.reductions[0].trials > 0
+    assert len(search.entries) > search.reductions[0].attempts > 0

@@ -7,20 +7,19 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from raftstorm.checkers.verdict import Verdict
 from raftstorm.client import parameter
 from raftstorm.harness.episodes.context import RunContext
 from raftstorm.harness.options.loading import normalize
-from raftstorm.harness.search.real.compositions import TriggeredStrike, compositions
-from raftstorm.harness.search.real.items import list_moments
+from raftstorm.harness.search.real.compositions import TriggeredFault, compositions
+from raftstorm.harness.search.real.items import list_awaited_events
 from raftstorm.harness.search.real.planner import Planner
+from raftstorm.harness.search.real.situations import START_UP, STEADY
+from raftstorm.harness.search.real.space import _safe_settings, read_space
 from raftstorm.harness.search.real.strategy import RealStrategy
 from raftstorm.harness.search.real.timing import Observed, estimate_timing
 from raftstorm.harness.systems.raft.system import RaftSystem
-from raftstorm.harness.trials.reach import Played, Reach
-from raftstorm.harness.trials.situations import START_UP, STEADY
-from raftstorm.harness.trials.space import _safe_settings, read_space
-from raftstorm.harness.trials.trial import TrialOutcome
+from raftstorm.results.bugs.finished_run import FinishedRun, Outcome
+from raftstorm.results.bugs.main_phase import MainPhase, Played
 
 API = {"role": "api", "stateless": True, "calls": ("db",)}
 WORKER = {"role": "worker", "clients": False, "calls": ("db",)}
@@ -51,14 +50,14 @@ def context_of(nemesis):
 
 
 def strikes(context):
-    reach = Reach(
+    main_phase = MainPhase(
         seconds=1,
         events={event: counts for event, (_, counts) in EVENTS.items()},
         event_roles={event: (role,) for event, (role, _) in EVENTS.items()},
     )
-    found = compositions(context, list_moments([Observed(frozenset(), reach)], frozenset()))
+    found = compositions(context, list_awaited_events([Observed(frozenset(), main_phase)], frozenset()))
     ordered = sorted(
-        (each for each in found if isinstance(each, TriggeredStrike) and each.victim == "node"),
+        (each for each in found if isinstance(each, TriggeredFault) and each.victim == "node"),
         key=lambda each: each.priority,
     )
     return [episode for each in ordered if context.allows(episode := each.episode(context))]
@@ -111,9 +110,9 @@ def test_a_pool_for_one_role_keeps_the_episodes_of_that_role():
 
 
 def test_a_connection_that_a_run_has_seen_gets_episodes():
-    seen = TrialOutcome(seed=1, verdict=Verdict.VALID, reach=Reach(seconds=1, connections=(("worker", "api"),)))
+    seen = FinishedRun(seed=1, outcome=Outcome.VALID, main_phase=MainPhase(seconds=1, connections=(("worker", "api"),)))
     for earlier in ([], [seen]):
-        cells = RealStrategy(context_of("partition").space, earlier).trial(1, 1).cells
+        cells = RealStrategy(context_of("partition").space, earlier).task(1, 1).cells
         assert ("drop the responses of api to worker" in [cell.episode for cell in cells]) is bool(earlier)
 
 
@@ -128,6 +127,8 @@ def test_most_runs_use_the_first_safe_value_even_if_it_is_the_default(safe, sett
 @pytest.mark.parametrize("complete", [False, True])
 def test_a_strike_that_twice_found_nothing_to_hit_is_not_repeated(complete):
     name = "kill a child process of worker during a burst of requests"
-    runs = [Observed(frozenset(), Reach(seconds=1, episodes=(Played("end of a busy service", name, 1, complete),) * 2))]
+    runs = [
+        Observed(frozenset(), MainPhase(seconds=1, episodes=(Played("end of a busy service", name, 1, complete),) * 2))
+    ]
     episodes = Planner(context_of("kill"), runs, frozenset(), is_early=True).plan(500, 1000)
     assert (name in [each.name for each in episodes]) is complete

@@ -4,13 +4,12 @@ from dataclasses import replace
 
 import pytest
 
-from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.episodes.context import Background
 from raftstorm.harness.search.real import run_options
+from raftstorm.harness.search.real.avoidance import workload_label
 from raftstorm.harness.search.real.run_options import Usage
-from raftstorm.harness.trials.avoidance import workload_label
-from raftstorm.harness.trials.reach import Reach
-from raftstorm.harness.trials.trial import TrialOutcome
+from raftstorm.results.bugs.finished_run import FinishedRun, Outcome
+from raftstorm.results.bugs.main_phase import MainPhase
 from tests.harness.search.real.contexts import TIMING, FixedRandom, Overridden, application, cluster
 
 
@@ -82,9 +81,12 @@ def test_only_the_links_between_replicas_get_latency():
     assert application().latency.exact["links"] == [["n4", "n5"], ["n5", "n4"]]
 
 
-def run_at(rate, stalled_s, **reach):
-    return TrialOutcome(
-        seed=1, verdict=Verdict.VALID, choices={"rate": rate}, reach=Reach(seconds=10, stalled_s=stalled_s, **reach)
+def run_at(rate, stalled_s, **main_phase):
+    return FinishedRun(
+        seed=1,
+        outcome=Outcome.VALID,
+        choices={"rate": rate},
+        main_phase=MainPhase(seconds=10, stalled_s=stalled_s, **main_phase),
     )
 
 

@@ -7,13 +7,15 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from raftstorm.checkers.verdict import Verdict
-from raftstorm.harness.episodes.context import exact, strike, trigger
+from raftstorm.harness.episodes.context import exact, trigger, trigger_step
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.commands import Inject
 from raftstorm.harness.nemesis.program import Episode, Sleep
 from raftstorm.harness.options.loading import normalize
 from raftstorm.harness.search.real import run_options, strategy
+from raftstorm.harness.search.real import space as real_space
+from raftstorm.harness.search.real.log_events import log_event
+from raftstorm.harness.search.real.space import read_space
 from raftstorm.harness.search.real.strategy import RealStrategy
 from raftstorm.harness.search.real.timing import (
     Observed,
@@ -23,11 +25,8 @@ from raftstorm.harness.search.real.timing import (
     observed,
 )
 from raftstorm.harness.search.search_store import open_search
-from raftstorm.harness.trials import space as real_space
-from raftstorm.harness.trials.log_events import log_event
-from raftstorm.harness.trials.reach import Reach
-from raftstorm.harness.trials.space import read_space
-from raftstorm.harness.trials.trial import TrialOutcome
+from raftstorm.results.bugs.finished_run import FinishedRun, Outcome
+from raftstorm.results.bugs.main_phase import MainPhase
 from tests.harness.search.real import compacting
 from tests.harness.search.real.fake_cluster import search
 from tests.released.archives import RELEASED
@@ -38,7 +37,7 @@ def space_of(**options):
 
 
 def run(changed="", **figures):
-    return Observed(frozenset(changed.split()), Reach(seconds=20, **figures))
+    return Observed(frozenset(changed.split()), MainPhase(seconds=20, **figures))
 
 
 @pytest.mark.parametrize(
@@ -86,24 +85,24 @@ def test_only_claimed_guarantees_and_safe_values_are_searched():
 @pytest.mark.heavy
 def test_every_family_meets_every_kind_of_operation_and_every_load_shape_early():
     space = space_of()
-    trials, _ = search(space, 25, first_seed=300)  # few runs can have bursts, so a rare seed needs more runs
-    assert {len(trial.choices["workload"]) for trial in trials} == {3}
-    assert {name for trial in trials for name in trial.choices["workload"]} == {*space.workloads}
-    for family in trials[-1].families:
-        runs = [trial.choices for trial in trials if family in {episode.family for episode in trial.episodes}]
+    tasks, _ = search(space, 25, first_seed=300)  # few runs can have bursts, so a rare seed needs more runs
+    assert {len(task.choices["workload"]) for task in tasks} == {3}
+    assert {name for task in tasks for name in task.choices["workload"]} == {*space.workloads}
+    for family in tasks[-1].families:
+        runs = [task.choices for task in tasks if family in {episode.family for episode in task.episodes}]
         met = {name for choices in runs for name in (*choices["workload"], *choices["load-shape"])}
         assert met >= {"leases", "lock", "watch", "set", "claims", "bursts", "rereads"}, family
 
 
 def test_given_options_are_pools_or_fixed():
     space = space_of(workload="set,lock", nemesis="pause", param="snapshot_count=7", rate=5, nodes=4)
-    for trial in search(space, 8)[0]:
-        assert {*trial.choices["workload"]} <= {"set", "lock"}
-        assert {*trial.script.kinds} <= {"pause", "trigger"}
-        steps = [step for fault in trial.script.faults for step in (fault.exact or {}).get("steps", ())]
+    for task in search(space, 8)[0]:
+        assert {*task.choices["workload"]} <= {"set", "lock"}
+        assert {*task.script.kinds} <= {"pause", "trigger"}
+        steps = [step for fault in task.script.faults for step in (fault.exact or {}).get("steps", ())]
         assert {step["do"] for step in steps} <= {"pause"}
-        assert not {"rate", "nodes"} & trial.choices.keys()
-        assert not any(setting.startswith("snapshot_count") for setting in trial.choices["param"])
+        assert not {"rate", "nodes"} & task.choices.keys()
+        assert not any(setting.startswith("snapshot_count") for setting in task.choices["param"])
 
 
 def test_calibration_waits_longer_until_it_sees_a_failover_and_then_says_that_it_failed():
@@ -121,8 +120,8 @@ def test_timeouts_follow_the_runs_with_the_same_settings_and_are_generous_withou
 
 @pytest.mark.parametrize("folder", sorted(RELEASED.glob("*/real-search")), ids=lambda path: path.parent.name)
 def test_the_journal_of_a_release_is_enough_to_plan_from(folder):
-    trials, _ = search(space_of(), 4, open_search(folder).journal.read())
-    assert any(" logs " in episode.name for trial in trials for episode in trial.episodes)
+    tasks, _ = search(space_of(), 4, open_search(folder).journal.read())
+    assert any(" logs " in episode.name for task in tasks for episode in task.episodes)
 
 
 def test_a_hold_and_the_systems_own_faults_are_actions():
@@ -154,12 +153,14 @@ def test_a_slow_cluster_has_to_serve_fewer_writes():
 
 
 def after(space, number=1, choices=(), **figures):
-    """Returns the trial that follows a calibration with these figures."""
+    """Returns the run that follows a calibration with these figures."""
     figures = {"failovers_s": (0.5,), "followers": 2, "writes": 2000, "served_per_s": 999, **figures}
-    survey = search(space, 1)[1][0].reach
+    survey = search(space, 1)[1][0].main_phase
     figures |= {"cells": survey.cells, "episodes": survey.episodes}
-    outcome = TrialOutcome(seed=1, verdict=Verdict.VALID, choices=dict(choices), reach=run(**figures).reach, wall_s=25)
-    return RealStrategy(space, [outcome]).trial(number, 1)
+    outcome = FinishedRun(
+        seed=1, outcome=Outcome.VALID, choices=dict(choices), main_phase=run(**figures).main_phase, seconds=25
+    )
+    return RealStrategy(space, [outcome]).task(number, 1)
 
 
 def test_a_busy_machine_gets_fewer_clients_and_nodes_and_the_rate_follows_what_was_served():
@@ -179,7 +180,7 @@ def test_a_quick_system_that_may_crash_is_restarted_at_the_end(nemesis, failover
 
 def test_a_calibration_consists_of_failovers_under_the_default_workload_whatever_the_time_limit():
     space = space_of(nemesis="kill,pause", **{"time-limit": 3})
-    first = RealStrategy(space, []).trial(0, 1)
+    first = RealStrategy(space, []).task(0, 1)
     second = after(space, failovers_s=(), unanswered_s=(15,))
     assert [each.name for each in first.episodes] == ["kill the leader", "pause the leader"] * 2
     assert [each.name for each in second.episodes] == ["pause the leader", "kill the leader"] * 2
@@ -200,10 +201,10 @@ def test_later_runs_use_the_services_that_a_run_has_corrected(monkeypatch):
 def test_slow_links_need_packet_faults_and_get_the_long_timeout():
     backgrounds = {after(space_of(nemesis="kill"), number).background for number in range(11)}
     assert backgrounds == {"", "light load", "light load, idle", "trickle"}
-    trials = [after(space_of(), number) for number in range(1, 11)]
-    timeouts = {(trial.choices["call-timeout"], "latency" in trial.background) for trial in trials}
+    tasks = [after(space_of(), number) for number in range(1, 11)]
+    timeouts = {(task.choices["call-timeout"], "latency" in task.background) for task in tasks}
     assert timeouts == {(0.4, False), (1.2, False), (1.2, True)}
-    assert not any("bursts" in each.choices["load-shape"] for each in trials if each.background)
+    assert not any("bursts" in each.choices["load-shape"] for each in tasks if each.background)
 
 
 def test_a_nemesis_interval_separates_the_episodes():
@@ -219,9 +220,9 @@ def test_a_nemesis_interval_separates_the_episodes():
         ("kill", Inject("pause", "leader"), False),
         ("kill", exact("kill", nodes=["follower-1"]), True),
         ("kill", exact("kill", nodes=["n9"]), False),
-        ("kill", trigger(strike("elected", "kill")), True),
-        ("kill", trigger(strike("elected", "kill"), strike("healed", "pause")), False),
-        ("kill", trigger(strike("disk sync", "kill")), False),
+        ("kill", trigger(trigger_step("elected", "kill")), True),
+        ("kill", trigger(trigger_step("elected", "kill"), trigger_step("healed", "pause")), False),
+        ("kill", trigger(trigger_step("disk sync", "kill")), False),
     ],
 )
 def test_an_episode_needs_all_its_faults_in_the_pool(nemesis, fault, is_allowed):
@@ -283,7 +284,7 @@ def test_local_processes_are_not_preferred_on_a_machine_where_they_do_not_work(m
 def test_a_stated_isolation_level_gets_runs_at_full_load_without_faults(options, has_contention):
     space = space_of(nemesis="kill", workload="register,append", **options)
     _, [first] = search(space, 1)
-    second = RealStrategy(space, [msgspec.structs.replace(first, wall_s=30)]).trial(1, 101)
+    second = RealStrategy(space, [msgspec.structs.replace(first, seconds=30)]).task(1, 101)
     load = second.choices["rate"], second.choices["workload"], bool(second.script.faults)
     assert (load == (0, ["append"], False)) == has_contention
 
@@ -301,23 +302,23 @@ def test_a_run_has_time_for_several_slow_failovers():
 
 
 def test_most_runs_send_their_load_in_groups_but_no_calibration_does():
-    trials, _ = search(space_of(), 12)
-    in_groups = [trial for trial in trials if "groups" in trial.choices["load-shape"]]
-    assert len(trials) / 2 < len(in_groups) < len(trials) - 1
-    assert not any(trial.calibrates for trial in in_groups)
+    tasks, _ = search(space_of(), 12)
+    in_groups = [task for task in tasks if "groups" in task.choices["load-shape"]]
+    assert len(tasks) / 2 < len(in_groups) < len(tasks) - 1
+    assert not any(task.calibrates for task in in_groups)
 
 
 @pytest.mark.docker
 def test_some_runs_have_only_maintenance_beside_cold_data(tmp_path):
     (compose := tmp_path / "compose.yml").write_text("services: {db: {image: postgres, volumes: [/data]}}")
     space = read_space(normalize({"system": "postgres", "compose": str(compose), "workload": "counter,set"}))[0]
-    trials, outcomes = search(space, 8, followers=0)
-    cold = [trial for trial in trials if "cold-data" in trial.choices.get("load-shape", ())]
+    tasks, outcomes = search(space, 8, followers=0)
+    cold = [task for task in tasks if "cold-data" in task.choices.get("load-shape", ())]
     assert 1 <= len(cold) <= 4
-    assert trials[0] not in cold
-    for trial in cold:
-        assert (trial.choices["rate"], trial.choices["workload"]) == (0, ["counter"])
-        assert {*trial.choices["nemesis"]} == {"vacuum", "reindex", "alter-table", "checkpoint"}
-        assert "secondary-index" in trial.choices["forms"]
-        assert {"full-scan", "brin-index", "sample-scan"}.isdisjoint(trial.choices["forms"])
-    assert len(observed(outcomes)) == sum(bool(trial.episodes) for trial in trials) - len(cold)
+    assert tasks[0] not in cold
+    for task in cold:
+        assert (task.choices["rate"], task.choices["workload"]) == (0, ["counter"])
+        assert {*task.choices["nemesis"]} == {"vacuum", "reindex", "alter-table", "checkpoint"}
+        assert "secondary-index" in task.choices["forms"]
+        assert {"full-scan", "brin-index", "sample-scan"}.isdisjoint(task.choices["forms"])
+    assert len(observed(outcomes)) == sum(bool(task.episodes) for task in tasks) - len(cold)

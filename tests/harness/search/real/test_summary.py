@@ -3,25 +3,30 @@
 from dataclasses import replace
 
 import pytest
+from msgspec import structs
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.search.real import summary
+from raftstorm.harness.search.real.situations import ELECTION, STEADY
 from raftstorm.harness.search.real.summary import FamilyTotal, add_up, describe_run, item_rows
-from raftstorm.harness.trials.reach import Played, Reach
-from raftstorm.harness.trials.situations import ELECTION, STEADY
-from raftstorm.harness.trials.trial import TrialOutcome
+from raftstorm.results.bugs.finished_run import FinishedRun, Outcome
+from raftstorm.results.bugs.main_phase import MainPhase, Played
 from tests.harness.search.real.contexts import cluster
 from tests.harness.search.real.test_strategy import space_of
-from tests.harness.trials.findings import finding_of
+from tests.results.bugs.findings import finding_of
 
 LOST = (finding_of("set: set-full", "lost", "7 is gone"),)
+COVERED = (structs.replace(LOST[0], failure=structs.replace(LOST[0].failure, pattern="lost"), group=2),)
 AT_RISK = "disk sync wal; unsynced: new data of snap"
 
 
-def outcome(reach=None, verdict=Verdict.VALID, **fields):
+def outcome(main_phase=None, verdict=Verdict.VALID, **fields):
     fields.setdefault("choices", {"workload": ["set", "lock"], "param": ["size=2"]})
-    return TrialOutcome(
-        seed=1, verdict=verdict, reach=None if reach is None else Reach(**{"seconds": 10, **reach}), **fields
+    return FinishedRun(
+        seed=1,
+        outcome=Outcome(verdict),
+        main_phase=None if main_phase is None else MainPhase(**{"seconds": 10, **main_phase}),
+        **fields,
     )
 
 
@@ -85,18 +90,18 @@ def test_each_listed_event_has_a_row_with_the_actions_that_fired_and_those_that_
         ({}, "no faults, size=2", "valid"),
         ({"faults": {"kill": 2, "pause": 1}}, "3 faults, size=2", "valid"),
         (
-            {"reach": {"followers": 2}},
+            {"main_phase": {"followers": 2}},
             "no faults, size=2",
             "valid; 0 elections, 0 writes, no writes for 0% of the time",
         ),
         (
-            {"reach": {"background": "idle"}},
+            {"main_phase": {"background": "idle"}},
             "no faults, size=2, idle",
             "valid; 0 writes, no writes for 0% of the time",
         ),
-        ({"expected": LOST}, "no faults, size=2", "expected failure"),
+        ({"verdict": Verdict.INVALID, "failures": COVERED}, "no faults, size=2", "expected failure"),
         (
-            {"verdict": Verdict.INVALID, "expected": LOST, "findings": LOST, "reasons": ("slow",)},
+            {"verdict": Verdict.INVALID, "failures": LOST + COVERED, "reasons": ("slow",)},
             "no faults, size=2",
             "invalid",
         ),
@@ -130,7 +135,7 @@ SNAPSHOT = {"log took a snapshot": {STEADY: 1}}
 
 
 @pytest.mark.parametrize(
-    ("reach", "fields", "limits", "subjects"),
+    ("main_phase", "fields", "limits", "subjects"),
     [
         ({"events": SNAPSHOT}, {}, {}, []),
         (None, {"faults": {}}, {}, []),
@@ -145,10 +150,10 @@ SNAPSHOT = {"log took a snapshot": {STEADY: 1}}
         ({"events": SNAPSHOT}, {"faults": {"kill": 1}}, {}, ["these faults never took effect: pause."]),
     ],
 )
-def test_a_search_warns_of_what_it_has_not_tested(reach, fields, limits, subjects):
+def test_a_search_warns_of_what_it_has_not_tested(main_phase, fields, limits, subjects):
     space = replace(space_of(workload="set,lock", nemesis="kill,pause"), **limits)
-    reach = reach if reach is None else {"followers": 2, **reach}
-    warnings = [*summary.warnings([outcome(reach, **{"faults": {"kill": 1, "pause": 1}, **fields})] * 2, space)]
+    main_phase = main_phase if main_phase is None else {"followers": 2, **main_phase}
+    warnings = [*summary.warnings([outcome(main_phase, **{"faults": {"kill": 1, "pause": 1}, **fields})] * 2, space)]
     assert len(warnings) == len(subjects)
     assert all(map(str.startswith, warnings, subjects))
 

@@ -15,28 +15,28 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness import plugins
 from raftstorm.harness.cli.search_session import RealSession
 from raftstorm.harness.episodes.context import RunContext
-from raftstorm.harness.episodes.table import Cell, applicable_rows
+from raftstorm.harness.episodes.table import applicable_rows
 from raftstorm.harness.nemesis.by_role import by_role
 from raftstorm.harness.plugins.fault import ClusterView
 from raftstorm.harness.plugins.topology import Topology, TopologyNode
 from raftstorm.harness.search.real import summary
 from raftstorm.harness.search.real.compositions import compositions
 from raftstorm.harness.search.real.connections import connection_rows
-from raftstorm.harness.search.real.items import Moment
+from raftstorm.harness.search.real.items import AwaitedEvent
+from raftstorm.harness.search.real.situations import CATCH_UP, START_UP, STEADY
 from raftstorm.harness.search.real.strategy import RealStrategy
 from raftstorm.harness.search.real.survey import survey_rows
 from raftstorm.harness.search.real.survey_results import SurveyResults, survey_table
 from raftstorm.harness.search.search_page import render_search_page, totals_of
 from raftstorm.harness.search.search_store import SearchSettings, create_search
-from raftstorm.harness.trials.occurrences import Occurrence
-from raftstorm.harness.trials.reach import Played, Reach, WriteOutage
-from raftstorm.harness.trials.situations import CATCH_UP, START_UP, STEADY
-from raftstorm.harness.trials.trial import OUTCOME_LINES, TrialOutcome
 from raftstorm.results.analysis.failure_signature import ObservedFailure
+from raftstorm.results.bugs.finished_run import RUN_LINES, FinishedRun, Outcome
+from raftstorm.results.bugs.main_phase import Cell, MainPhase, Played, WriteOutage
+from raftstorm.results.bugs.occurrences import occurrence_of
 from raftstorm.results.views.survey_table import THE_LEADER
 from tests.harness.search.real.contexts import TIMING, Overridden, application, cluster
 from tests.harness.search.real.fake_cluster import FakeRun, search
-from tests.harness.trials.findings import finding_of
+from tests.results.bugs.findings import finding_of
 
 PLAIN = ("partition", "power", "kill", "terminate", "pause")
 CLUSTER_WORDS = re.compile("leader|follower|deposed|election|failover|majorit|minorit|replica|snapshot")
@@ -110,7 +110,7 @@ def test_a_role_gets_the_deeper_episodes_and_the_words_that_fit_its_properties(s
     tiers = generated(seed)
     context = context_for(tiers)
     rows = applicable_rows(context, [*survey_rows(context), *connection_rows(context)])
-    line = Moment("log saved", None, frozenset({STEADY, START_UP, CATCH_UP}), 9)
+    line = AwaitedEvent("log saved", None, frozenset({STEADY, START_UP, CATCH_UP}), 9)
     texts = {each.name: "" for each in tiers}
     for row in rows:
         faults = [fault for fault in row.episode(context).faults if not fault.actions and fault.variant != "deposed"]
@@ -129,7 +129,7 @@ def test_a_role_gets_the_deeper_episodes_and_the_words_that_fit_its_properties(s
         assert all(f"drop the responses of {called} to {each.name}" in texts[called] for called in each.calls)
         if not each.led:
             assert set(CLUSTER_WORDS.findall(text)) <= ({"replica", "majorit", "minorit"} if is_replicated else set())
-    outcome = TrialOutcome(seed=1, verdict=Verdict.VALID, choices={"workload": []}, reach=Reach(seconds=1))
+    outcome = FinishedRun(seed=1, outcome=Outcome.VALID, choices={"workload": []}, main_phase=MainPhase(seconds=1))
     warnings = " ".join(summary.warnings([outcome], context.space))
     assert ("snapshot" in warnings) == any(each.data and each.nodes[1:] for each in tiers)
 
@@ -175,10 +175,10 @@ def short_runs():
 
 
 def test_the_survey_comes_first_and_continues_over_several_runs():
-    trials, outcomes = search(short_runs(), 5, followers=0)
-    wanted = [cell.episode for cell in trials[0].cells if cell.is_required]
-    assert len(outcomes[0].reach.episodes) < len(wanted) == 5
-    assert [each.name for outcome in outcomes for each in outcome.reach.episodes][:5] == wanted
+    tasks, outcomes = search(short_runs(), 5, followers=0)
+    wanted = [cell.episode for cell in tasks[0].cells if cell.is_required]
+    assert len(outcomes[0].main_phase.episodes) < len(wanted) == 5
+    assert [each.name for outcome in outcomes for each in outcome.main_phase.episodes][:5] == wanted
 
 
 @pytest.mark.parametrize(("runs", "forms", "is_complete"), [(9, (), True), (1, (), False), (9, ("scan",), False)])
@@ -191,10 +191,10 @@ def test_a_reduction_waits_for_the_survey_unless_no_run_is_left_or_a_form_fails_
         pending.append(SurveyResults(outcomes).table({}).pending)
         return []
 
-    runner = SimpleNamespace(run=lambda trials, _: ((trial, FakeRun(trial, 0, 0).play()) for trial in trials))
+    runner = SimpleNamespace(run=lambda tasks, _: ((task, FakeRun(task, 0, 0).play()) for task in tasks))
     due = SimpleNamespace(
         is_scenario=False,
-        occurrence=Occurrence(None, None, ObservedFailure(LOST.failure, after=("no fault",), forms=forms)),
+        occurrence=occurrence_of(None, None, ObservedFailure(LOST.failure, after=("no fault",), forms=forms)),
     )
     reducer = SimpleNamespace(due=lambda outcomes, _: outcomes and due, reduce=reduce)
     strategy = RealStrategy(short_runs(), [], reducer=reducer)
@@ -209,9 +209,9 @@ ELSEWHERE = msgspec.structs.replace(LOST, episode=None, has_one_suspect=False)
 
 def run_with(*outage, complete=True, name="kill db", **fields):
     played = Played("plain fault", name, 70, complete, outage=WriteOutage(*outage) if outage else None)
-    verdict = Verdict.INVALID if "findings" in fields else Verdict.VALID
-    reach = Reach(seconds=70, episodes=(played,), cells=CELLS)
-    return TrialOutcome(seed=1, verdict=verdict, reach=reach, choices={"workload": []}, **fields)
+    verdict = Verdict.INVALID if "failures" in fields else Verdict.VALID
+    main_phase = MainPhase(seconds=70, episodes=(played,), cells=CELLS)
+    return FinishedRun(seed=1, outcome=Outcome(verdict), main_phase=main_phase, choices={"workload": []}, **fields)
 
 
 @pytest.fixture
@@ -229,11 +229,21 @@ def store(tmp_path):
         ([run_with()], "cut short", 1),
         ([run_with(complete=False)], "not tried", 1),
         ([run_with(complete=False)] * 2, "not tried", 0),
-        ([run_with(1, False, number=1), run_with(findings=(LOST,))], "failure 1", 0),
-        ([run_with(findings=(msgspec.structs.replace(LOST, has_one_suspect=False),))], "failure 1?", 0),
-        ([run_with(expected=(LOST,))], "expected failure", 0),
-        ([run_with(1, False, findings=(ELSEWHERE,))], "1.0 s*", 0),
-        ([run_with(1, False, findings=(ELSEWHERE,)), run_with(2, False)], "2.0 s", 0),
+        ([run_with(1, False, number=1), run_with(failures=(LOST,))], "failure 1", 0),
+        ([run_with(failures=(msgspec.structs.replace(LOST, has_one_suspect=False),))], "failure 1?", 0),
+        (
+            [
+                run_with(
+                    failures=(
+                        msgspec.structs.replace(LOST, failure=msgspec.structs.replace(LOST.failure, pattern="lost")),
+                    )
+                )
+            ],
+            "expected failure",
+            0,
+        ),
+        ([run_with(1, False, failures=(ELSEWHERE,))], "1.0 s*", 0),
+        ([run_with(1, False, failures=(ELSEWHERE,)), run_with(2, False)], "2.0 s", 0),
     ],
 )
 def test_what_a_cell_says(store, runs, text, pending):
@@ -244,8 +254,8 @@ def test_what_a_cell_says(store, runs, text, pending):
 
 def test_the_terminal_the_page_and_the_json_have_the_table_and_say_that_it_is_incomplete(store):
     outcomes, space = [run_with()], cluster().space
-    (store.folder / "trials.jsonl").write_bytes(b"".join(map(OUTCOME_LINES.encode, outcomes)))
-    explorer = SimpleNamespace(totals=totals_of(outcomes), journal_error="", keep_going=False, coverage=None)
+    (store.folder / "trials.jsonl").write_bytes(b"".join(map(RUN_LINES.encode, outcomes)))
+    explorer = SimpleNamespace(totals=totals_of(outcomes), stop_reason="", keep_going=False, coverage=None)
     session = RealSession(space.plan.experiment, store, explorer, space, None, None, False)
     verdict, _, *lines = session.summary()
     assert verdict.endswith("; the survey is incomplete (0 of 1 fault), and needs about 2 more minutes")
@@ -263,8 +273,8 @@ def test_a_leader_is_fixed_if_no_fault_has_shown_a_failover(pause, waits_s):
     outages = {"kill": WriteOutage(30, True, 15), "pause": pause}
     cells = tuple(Cell("pg", name, name, target=THE_LEADER) for name in outages)
     played = tuple(Played("", name, 30, True, outage=outage) for name, outage in outages.items())
-    reach = Reach(seconds=60, cells=cells, episodes=played)
-    results = SurveyResults([TrialOutcome(number=0, seed=1, choices={}, verdict=Verdict.VALID, reach=reach)])
+    main_phase = MainPhase(seconds=60, cells=cells, episodes=played)
+    results = SurveyResults([FinishedRun(number=0, seed=1, choices={}, outcome=Outcome.VALID, main_phase=main_phase)])
     assert results.waits_for_fixed_leaders() == waits_s
     assert results.table({}).cells[0].shown.text == "whole fault + 15.0 s"
 
@@ -272,7 +282,7 @@ def test_a_leader_is_fixed_if_no_fault_has_shown_a_failover(pause, waits_s):
 def test_a_result_for_any_node_is_not_shown_as_the_leaders():
     earlier = run_with(0.0, False)
     cells = (msgspec.structs.replace(CELLS[0], target="one node"),)
-    earlier = msgspec.structs.replace(earlier, reach=msgspec.structs.replace(earlier.reach, cells=cells))
+    earlier = msgspec.structs.replace(earlier, main_phase=msgspec.structs.replace(earlier.main_phase, cells=cells))
     table = SurveyResults([earlier, run_with(name="another", number=1)]).table({})
     assert (next(table.notes()), table.pending) == ("Faults hit one node of <db>.", 1)
 

@@ -18,6 +18,7 @@ import raftstorm
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.harness.backends.search_cache import BUILDS_VARIABLE, once_per_search
 from raftstorm.harness.batch import machine_load
+from raftstorm.harness.batch.cluster_task import ClusterTask, execute_task
 from raftstorm.harness.batch.executors import InlineExecutor, ProcessExecutor
 from raftstorm.harness.checking.recorded_system import record_system
 from raftstorm.harness.checking.stored_run import check_run
@@ -35,7 +36,6 @@ from raftstorm.harness.shrink.real.recorded_faults import _with_tiers
 from raftstorm.harness.shrink.real.search import RealShrinker
 from raftstorm.harness.shrink.replay import recorded_build
 from raftstorm.harness.shrink.replay.recorded_timing import roles_in
-from raftstorm.harness.trials.real_trial import RealTrial, execute_trial
 from raftstorm.results.analysis.failure_signature import Failure, ObservedFailure
 from raftstorm.results.analysis.rates import Rate
 from raftstorm.results.storage.store import RunFolder
@@ -146,13 +146,13 @@ def test_the_result_is_a_run_and_a_schedule_by_roles_with_its_command(cluster, c
     for text in (err, Path(result["experiment"]).read_text().partition("\n")[0]):
         assert "fails in 5 of 5 runs" in text
     assert stored() == ["it", "it-small"]
-    assert not (folder.path / "trials").exists()
+    assert not (folder.path / "attempts").exists()
     assert folder.verdict()["run"] == result["run"] == str(folder.path)
 
     assert command(*shlex.split(result["command"])[1:], "--name=again") == 1
-    trial, again = [plan for plan in cluster.plans if plan.script][-2:]
-    assert again.script == trial.script
-    assert again.experiment.stored_options() == trial.experiment.stored_options() | {
+    attempt, again = [plan for plan in cluster.plans if plan.script][-2:]
+    assert again.script == attempt.script
+    assert again.experiment.stored_options() == attempt.experiment.stored_options() | {
         "name": "again",
         "runs": 2,
         "schedule": result["experiment"],
@@ -281,11 +281,11 @@ def test_the_experiment_file_alone_is_a_regression_test(cluster, reproducer):
     ("own", "bug"), [("", "true"), ('param = ["bug=false"]', "false"), ("param.bug = false", "false")]
 )
 def test_the_experiment_file_is_a_cell_of_a_night(cluster, reproducer, monkeypatch, own, bug):
-    trial = cluster.plans[-1]
+    attempt = cluster.plans[-1]
     Path("night.toml").write_text(f'[[cell]]\nname = "lost"\nexperiment = "{reproducer}"\n{own}\n')
     monkeypatch.chdir("..")
     [cell] = read_config("other/night.toml").cells
-    assert (cell.script, cell.experiment.workload) == (trial.script, trial.experiment.workload)
+    assert (cell.script, cell.experiment.workload) == (attempt.script, attempt.experiment.workload)
     assert (cell.experiment.system, cell.experiment.param) == ("other/system.py", (f"bug={bug}",))
 
 
@@ -416,12 +416,12 @@ def test_pytest_shows_the_summary_of_a_failing_run_instead_of_its_log():
 
 
 @pytest.mark.processes
-def test_a_long_trial_ends_once_it_has_failed():
+def test_a_long_attempt_ends_once_it_has_failed():
     options = {"system": "system.py", "cluster": "local", "nodes": 1, "param": ["bug=true"], "time-limit": 120}
     experiment = Experiment(system="system.py", schedule="story.toml", seed=1, name=RUN_NAME)
     lost = ObservedFailure(Failure("", "set", "set-full", "lost"))
-    outcome = execute_trial(
-        RealTrial(experiment, options, 1, {}, Script(), path=RUNS / RUN_NAME, ends_at=lost), quiet_display(Progress())
+    outcome = execute_task(
+        ClusterTask(experiment, options, 1, {}, Script(), path=RUNS / RUN_NAME, ends_at=lost), quiet_display(Progress())
     ).outcome
     [main] = (each for each in RunFolder(RUNS / RUN_NAME).run()["phases"] if each["name"] == "main")
     assert (outcome.verdict, main["end"] - main["begin"] < 100e9) == ("invalid", True)

@@ -126,7 +126,7 @@ def shrink(behavior, recording=RECORDING, **options):
     cluster = Cluster(
         lambda each: behavior(Counter(fault.kind for fault in each.script.faults), each), recording, **options
     )
-    return cluster.shrinker.shrink(), [schedule for _, schedule, _ in cluster.trials]
+    return cluster.shrinker.shrink(), [schedule for _, schedule, _ in cluster.attempts]
 
 
 def having_begun(episodes):
@@ -138,13 +138,13 @@ def test_the_schedule_of_a_run_that_ended_early_has_only_the_episodes_that_it_be
 
 
 def test_a_failure_that_needs_no_fault_is_found_at_once_and_one_that_is_gone_has_no_result():
-    shrunk, trials = shrink(lambda counts, _: True)
-    assert ({each.recipe for each in trials}, shrunk.schedule.time_limit_s) == ({"no fault"}, 2.2)
-    shrunk, trials = shrink(lambda counts, _: False, having_begun(48))
+    shrunk, attempts = shrink(lambda counts, _: True)
+    assert ({each.recipe for each in attempts}, shrunk.schedule.time_limit_s) == ({"no fault"}, 2.2)
+    shrunk, attempts = shrink(lambda counts, _: False, having_begun(48))
     assert shrunk is None
     first_round = ["", "", "c", "c", "ch", "abcdefgh"]
-    assert ["".join(each.script.kinds) for each in trials] == [*first_round, *["c", "ch", "cfgh", "abcdefgh"] * 2]
-    assert [each.time_limit_s for each in trials if each.script.kinds == ("c",)] == [2, 26, 51, 101]
+    assert ["".join(each.script.kinds) for each in attempts] == [*first_round, *["c", "ch", "cfgh", "abcdefgh"] * 2]
+    assert [each.time_limit_s for each in attempts if each.script.kinds == ("c",)] == [2, 26, 51, 101]
 
 
 @pytest.mark.parametrize(("needed", "short_enough_s", "repeats"), [(2, 0, 3), (5, 0, 7), (2, 30, 25), (90, 0, 100)])
@@ -171,11 +171,11 @@ def test_a_background_and_a_setting_stay_only_if_they_are_needed(is_needed):
     setting = Setting("rate", "--rate 9")
     episodes = into_episodes(from_timetable((fault("clock", 0, 60), *DENSE.spans)))
     recording = replace(RECORDING, episodes=episodes, related_ids=["f1", "f4"], settings=[setting])
-    shrunk, trials = shrink(
+    shrunk, attempts = shrink(
         lambda counts, schedule: counts["c"] and (not is_needed or (counts["clock"] and not schedule.removed)),
         recording,
     )
-    assert trials[2].script.kinds == ("c",)
+    assert attempts[2].script.kinds == ("c",)
     assert shrunk.schedule.script.kinds == (("c", "clock") if is_needed else ("c",))
     assert (shrunk.schedule.removed, shrunk.rate.runs) == (set() if is_needed else {setting}, 5)
 
@@ -332,6 +332,6 @@ def test_a_schedule_is_cut_to_what_its_rate_needs(first, recipe, budget_s):
 @pytest.mark.parametrize("disk_ids", [{"f3", ""}, {"f3"}])
 def test_a_doubtful_class_is_first_tried_without_power_or_disk_faults(disk_ids):
     recording = replace(RECORDING, related_ids=["f3", "f2", ""], disk_ids=frozenset(disk_ids), final_restart=True)
-    shrunk, trials = shrink(lambda counts, _: counts["b"], recording)
-    assert {(each.script.kinds, each.final_restart) for each in trials} == {((), False), (("b",), False)}
+    shrunk, attempts = shrink(lambda counts, _: counts["b"], recording)
+    assert {(each.script.kinds, each.final_restart) for each in attempts} == {((), False), (("b",), False)}
     assert shrunk.schedule.script.kinds == ("b",)

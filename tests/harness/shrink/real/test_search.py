@@ -13,25 +13,24 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from raftstorm.checkers.verdict import Verdict
 from raftstorm.client import parameter
+from raftstorm.harness.batch.cluster_task import ClusterTask
 from raftstorm.harness.batch.progress import BatchProgress
 from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.schedules import Script, from_timetable
 from raftstorm.harness.schedules.observed_conditions import TIMEOUT_S
+from raftstorm.harness.shrink.real.attempt import Attempt, Target, _option_lines
 from raftstorm.harness.shrink.real.candidate import Schedule, rescaled, schedule_of, whole_timeline, with_faults
 from raftstorm.harness.shrink.real.guesses import list_guesses
 from raftstorm.harness.shrink.real.recorded_faults import Timeline
 from raftstorm.harness.shrink.real.recording import Recording
 from raftstorm.harness.shrink.real.search import INTERRUPTED, OUT_OF_TIME, Rate, RealShrinker
 from raftstorm.harness.shrink.real.settings import Setting, options_without, settings_of
-from raftstorm.harness.shrink.real.trials import FinishedTrial, Target, _option_lines
-from raftstorm.harness.trials.real_trial import RealTrial
-from raftstorm.harness.trials.trial import TrialOutcome
 from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.analysis.triggers import CLASSES, NETWORK_OR_PROCESS
+from raftstorm.results.bugs.finished_run import FinishedRun, Outcome
 from tests.harness.search.test_bugs import as_deleted_value, finding, outcome, runs
 from tests.sampling import slow_after
 from tests.spans import span
@@ -74,20 +73,20 @@ LOST = outcome(0, [finding("lost", "cut")])
 CRASH, BOTH = runs("crash/cut", "lost/cut crash/cut")
 TARGET, VALID, STOPPED = (
     Target(ObservedFailure(finding("lost").failure)),
-    TrialOutcome(seed=1, verdict=Verdict.VALID),
+    FinishedRun(seed=1, outcome=Outcome.VALID),
     object(),
 )
 
 
 def unknown(reason="too few writes", error=None):
-    return TrialOutcome(seed=1, verdict=Verdict.UNKNOWN, reasons=(reason,), error=error)
+    return FinishedRun(seed=1, outcome=Outcome.UNKNOWN, reasons=(reason,), error=error)
 
 
 class Cluster:
     """Stands in for the workers. `behavior` maps a schedule to the probability of the failure, or to an outcome."""
 
     def __init__(self, behavior, recording=RUN, *, seed=0, budget_s=3600, jobs=1, target=TARGET, **options):
-        self.behavior, self.rng, self.now_s, self.trials, self.jobs = behavior, Random(seed), 0, [], jobs
+        self.behavior, self.rng, self.now_s, self.attempts, self.jobs = behavior, Random(seed), 0, [], jobs
         self.progress, self.batches, self.aborted = (
             BatchProgress(now_s=lambda: self.now_s, budget_s=budget_s),
             [],
@@ -96,24 +95,24 @@ class Cluster:
         schedules = self.schedules = {}
 
         class Shrinker(RealShrinker):
-            def _plan_trial(self, number, schedule):
+            def _plan_task(self, number, schedule):
                 schedules[number] = schedule
-                return super()._plan_trial(number, schedule)
+                return super()._plan_task(number, schedule)
 
-        template = RealTrial(Experiment(), {}, 0, {}, Script())
+        template = ClusterTask(Experiment(), {}, 0, {}, Script())
         self.shrinker = Shrinker(self, template, Path(), recording, target, self.progress, **options)
 
-    def run(self, trials, tick):
-        self.batches.append(len(trials))
-        for trial in trials:
-            schedule = self.schedules[trial.number]
+    def run(self, attempts, tick):
+        self.batches.append(len(attempts))
+        for attempt in attempts:
+            schedule = self.schedules[attempt.number]
             self.now_s += STARTUP_S + schedule.time_limit_s
             if (result := self.behavior(schedule)) is STOPPED:
                 return
-            if not isinstance(result, TrialOutcome):
+            if not isinstance(result, FinishedRun):
                 result = LOST if self.rng.random() < result else VALID
-            self.trials.append((self.progress.phase, schedule, result is LOST))
-            yield trial, result
+            self.attempts.append((self.progress.phase, schedule, result is LOST))
+            yield attempt, result
 
     def stop(self, *, abort):
         self.aborted = abort
@@ -122,8 +121,8 @@ class Cluster:
 def test_without_a_related_fault_the_run_up_to_its_failure_comes_first_and_then_the_suspect():
     cluster = Cluster(lambda schedule: needs("h")(schedule) * (longest_s(schedule) > 2))
     shrunk = cluster.shrinker.shrink()
-    assert ["".join(schedule.script.kinds) for _, schedule, _ in cluster.trials[:2]] == ["", "abcdefgh"]
-    assert [(fault.fault.kind, fault.at_s, fault.until_s) for fault in cluster.trials[2][1].script.spans] == [
+    assert ["".join(schedule.script.kinds) for _, schedule, _ in cluster.attempts[:2]] == ["", "abcdefgh"]
+    assert [(fault.fault.kind, fault.at_s, fault.until_s) for fault in cluster.attempts[2][1].script.spans] == [
         ("h", 3, 8)
     ]
     assert (str(shrunk.schedule), longest_s(shrunk.schedule), shrunk.rate) == ("1 fault, 4 s", 2.4, Rate(5, 5))
@@ -134,12 +133,12 @@ def test_without_a_related_fault_the_run_up_to_its_failure_comes_first_and_then_
 @pytest.mark.heavy
 @pytest.mark.parametrize("seed", slow_after(1, range(5)))
 @pytest.mark.parametrize("kinds", ["", "h", "gh", "bh", "c", "ak"])
-def test_exactly_the_necessary_faults_remain_although_trials_fail_at_random(kinds, seed):
+def test_exactly_the_necessary_faults_remain_although_attempts_fail_at_random(kinds, seed):
     cluster = Cluster(needs(kinds, 0.9), seed=seed, budget_s=10_000)
     shrunk = cluster.shrinker.shrink()
     assert shrunk.schedule.script.kinds == tuple(kinds)
     assert shrunk.schedule.time_limit_s < 20
-    # Two unlucky trials would keep the restart.
+    # Two unlucky attempts would keep the restart.
     assert not Cluster(needs(kinds), budget_s=10_000).shrinker.shrink().schedule.final_restart
 
 
@@ -147,7 +146,7 @@ def test_exactly_the_necessary_faults_remain_although_trials_fail_at_random(kind
 def test_the_rate_counts_only_runs_after_the_search(seed):
     cluster = Cluster(needs("h", 0.6), seed=seed)
     shrunk = cluster.shrinker.shrink()
-    fresh = [failed for phase, each, failed in cluster.trials if phase == "measuring" and each == shrunk.schedule]
+    fresh = [failed for phase, each, failed in cluster.attempts if phase == "measuring" and each == shrunk.schedule]
     assert shrunk.rate == Rate(sum(fresh), 5)
     assert len(fresh) == 5
 
@@ -158,7 +157,7 @@ def test_a_short_candidate_that_was_only_lucky_is_given_up():
 
     cluster = Cluster(behavior)
     shrunk = cluster.shrinker.shrink()
-    assert any(failed and longest_s(each) < 2 for _, each, failed in cluster.trials)
+    assert any(failed and longest_s(each) < 2 for _, each, failed in cluster.attempts)
     assert (longest_s(shrunk.schedule), shrunk.rate) == (5, Rate(5, 5))
 
 
@@ -201,17 +200,17 @@ def test_the_budget_is_kept_and_measuring_comes_before_reducing(budget_s, runs):
 def test_the_runs_own_schedule_is_tried_even_if_time_is_up():
     cluster = Cluster(needs("ah"), replace(RUN, related_ids=["c"], needs_faults=True), budget_s=50)
     assert cluster.shrinker.shrink().schedule.script.kinds == tuple("abcdefgh")
-    assert ["".join(schedule.script.kinds) for _, schedule, _ in cluster.trials[:3]] == ["", "c", "abcdefgh"]
+    assert ["".join(schedule.script.kinds) for _, schedule, _ in cluster.attempts[:3]] == ["", "c", "abcdefgh"]
     cluster = Cluster(lambda schedule: unknown(), budget_s=80)
     assert cluster.shrinker.shrink() is None
-    assert cluster.shrinker.attempts == "its own schedule was inconclusive in 1 run (too few writes)"
+    assert cluster.shrinker.what_was_tried == "its own schedule was inconclusive in 1 run (too few writes)"
 
 
 @pytest.mark.parametrize(("truth", "kinds"), [("power", ("h",)), ("none", ())])
 def test_a_wrong_guess_of_the_class_is_refuted_unless_the_run_had_a_failure_of_that_class_too(truth, kinds):
     [failed] = runs(f"lost/{truth}")
     guessed = Target(ObservedFailure(finding("lost").failure, classes=(NETWORK_OR_PROCESS,)))
-    for classes, expected in ((CLASSES, kinds), (guessed.sighting.classes, None)):
+    for classes, expected in ((CLASSES, kinds), (guessed.observation.classes, None)):
         recording = replace(RUN, related_ids=["c"], needs_faults=True, classes=classes)
         shrunk = Cluster(lambda each: needs(kinds)(each) and failed, recording, target=guessed).shrinker.shrink()
         assert (shrunk and shrunk.schedule.script.kinds) == expected
@@ -243,7 +242,7 @@ def test_only_the_necessary_settings_remain():
     assert (options_without(recorded, shrunk.schedule.removed), shrunk.rate) == (expected, Rate(5, 5))
 
 
-def test_parallel_trials_give_the_same_result():
+def test_parallel_attempts_give_the_same_result():
     alone, cluster = Cluster(needs("gh")), Cluster(needs("gh"), jobs=3, budget_s=100_000)
     assert cluster.shrinker.shrink()[:2] == alone.shrinker.shrink()[:2]
     assert (max(alone.batches), max(cluster.batches)) == (1, 3)
@@ -254,25 +253,25 @@ def abort():
 
 
 @pytest.mark.parametrize(
-    ("event", "trials", "caveat"),
+    ("event", "attempts", "caveat"),
     [
         (lambda: STOPPED, 1, INTERRUPTED),
         (abort, 1, INTERRUPTED),
         (lambda: unknown(error="The engine is gone."), 3, "its runs could not start: The engine is gone"),
     ],
 )
-def test_a_search_that_is_stopped_keeps_its_best_result(event, trials, caveat):
-    cluster = Cluster(lambda schedule: event() if len(cluster.trials) > 2 else needs("h")(schedule))
+def test_a_search_that_is_stopped_keeps_its_best_result(event, attempts, caveat):
+    cluster = Cluster(lambda schedule: event() if len(cluster.attempts) > 2 else needs("h")(schedule))
     shrunk = cluster.shrinker.shrink()
     assert (shrunk.schedule.script.kinds, shrunk.rate.runs) == (("h",), 0)
-    assert (len(cluster.trials) - 2, cluster.shrinker.caveat) == (trials, caveat)
+    assert (len(cluster.attempts) - 2, cluster.shrinker.caveat) == (attempts, caveat)
     assert cluster.aborted is (event is abort)
 
 
 def test_a_failure_that_never_recurs_has_no_result():
     cluster = Cluster(lambda schedule: 0)
     assert cluster.shrinker.shrink() is None
-    assert sum(len(schedule.script.faults) == 12 for _, schedule, _ in cluster.trials) == 6
+    assert sum(len(schedule.script.faults) == 12 for _, schedule, _ in cluster.attempts) == 6
 
 
 @pytest.mark.parametrize(
@@ -331,7 +330,7 @@ def test_a_trigger_keeps_the_outage_that_it_waits_for_and_is_aimed_at_the_blamed
     shrunk = cluster.shrinker.shrink()
     assert [fault.kind for fault in shrunk.schedule.script.faults] == ["h", "trigger"]
     assert shrunk.schedule.script.faults[1].exact["steps"][0]["points"] == ["sync db"]
-    assert not any(schedule.script.kinds == ("trigger",) for _, schedule, _ in cluster.trials)
+    assert not any(schedule.script.kinds == ("trigger",) for _, schedule, _ in cluster.attempts)
 
 
 @pytest.mark.parametrize(
@@ -352,15 +351,15 @@ def test_an_inconclusive_run_counts_against_the_rate():
     assert cluster.shrinker.shrink().rate == Rate(4, 5, 1)
 
 
-def test_the_progress_follows_the_steps_and_every_trial_is_reported():
+def test_the_progress_follows_the_steps_and_every_attempt_is_reported():
     cluster, lines = Cluster(needs("h"), replace(RUN, settings=[Setting("rate", "--rate 9")])), []
     cluster.progress.echo = lines.append
     cluster.shrinker.shrink()
-    phases = [phase for phase, _ in groupby(phase for phase, _, _ in cluster.trials)]
+    phases = [phase for phase, _ in groupby(phase for phase, _, _ in cluster.attempts)]
     assert phases == ["reproducing", "reducing faults", "reducing time", "measuring", "reducing settings", "measuring"]
     lines = [line for line in lines if not line.startswith("this fails")]
-    assert [line.split()[1] for line in lines] == [str(number + 1) for number in range(len(cluster.trials))]
-    assert len(cluster.shrinker.trials) == len(cluster.trials)
+    assert [line.split()[1] for line in lines] == [str(number + 1) for number in range(len(cluster.attempts))]
+    assert len(cluster.shrinker.attempts) == len(cluster.attempts)
 
 
 @pytest.mark.parametrize(
@@ -373,26 +372,26 @@ def test_the_progress_follows_the_steps_and_every_trial_is_reported():
 )
 def test_what_was_tried_in_vain_is_counted(recording, budget_s, attempts):
     cluster = Cluster(lambda schedule: 0, recording, budget_s=budget_s, overtime_s=0)
-    assert (cluster.shrinker.shrink(), cluster.shrinker.attempts) == (None, attempts)
+    assert (cluster.shrinker.shrink(), cluster.shrinker.what_was_tried) == (None, attempts)
 
 
 def test_errors_end_the_search_only_if_they_follow_each_other():
-    cluster = Cluster(lambda schedule: unknown(error="No port.") if len(cluster.trials) % 3 == 1 else 1)
+    cluster = Cluster(lambda schedule: unknown(error="No port.") if len(cluster.attempts) % 3 == 1 else 1)
     cluster.shrinker.shrink()
     assert cluster.shrinker.caveat is None
 
 
-def test_an_interrupt_between_two_trials_ends_the_search():
+def test_an_interrupt_between_two_attempts_ends_the_search():
     cluster = Cluster(needs("h"))
-    cluster.progress.interrupted = lambda: len(cluster.trials) == 2
+    cluster.progress.interrupted = lambda: len(cluster.attempts) == 2
     assert len(cluster.shrinker.shrink().schedule.script.faults) == 8
-    assert (len(cluster.trials), cluster.shrinker.caveat) == (2, INTERRUPTED)
+    assert (len(cluster.attempts), cluster.shrinker.caveat) == (2, INTERRUPTED)
 
 
 def test_an_unreliable_candidate_is_given_up_before_its_measurement_is_complete():
     cluster = Cluster(lambda each: needs("h")(each) * (cluster.progress.phase != "measuring" or longest_s(each) >= 5))
     cluster.shrinker.shrink()
-    measured = Counter(str(schedule) for phase, schedule, _ in cluster.trials if phase == "measuring")
+    measured = Counter(str(schedule) for phase, schedule, _ in cluster.attempts if phase == "measuring")
     assert [*measured.values()] == [2, 5]
 
 
@@ -420,9 +419,9 @@ def test_the_failing_workload_the_schedule_and_the_read_mode_are_no_settings(wor
         (CRASH, "another failure (crash: nil map, after a network or process fault)"),
     ],
 )
-def test_a_trial_is_reported_with_its_outcome(result, text):
-    trial = FinishedTrial(3, Schedule(Script(), 9, False), Path(), result, TARGET.reproductions(result))
-    assert str(trial) == f"attempt 3 (0 faults, 9 s): {text}"
+def test_an_attempt_is_reported_with_its_outcome(result, text):
+    attempt = Attempt(3, Schedule(Script(), 9, False), Path(), result, TARGET.reproductions(result))
+    assert str(attempt) == f"attempt 3 (0 faults, 9 s): {text}"
 
 
 @pytest.mark.parametrize(
@@ -451,9 +450,9 @@ def test_a_reproducer_keeps_the_options_for_which_a_system_has_its_own_defaults(
 
 def test_a_fault_that_was_removed_by_luck_is_restored():
     def behavior(schedule):
-        return needs("bc")(schedule) or len(cluster.trials) == 1
+        return needs("bc")(schedule) or len(cluster.attempts) == 1
 
     cluster = Cluster(behavior, replace(RUN, related_ids=["c", "b"], needs_faults=True), budget_s=600)
     shrunk = cluster.shrinker.shrink()
-    assert ([*cluster.trials[1][1].script.kinds], {*shrunk.schedule.script.kinds}) == (["c"], {"b", "c"})
+    assert ([*cluster.attempts[1][1].script.kinds], {*shrunk.schedule.script.kinds}) == (["c"], {"b", "c"})
     assert shrunk.rate.failed == 5

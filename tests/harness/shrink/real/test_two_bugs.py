@@ -8,19 +8,22 @@ from typing import NamedTuple
 import msgspec
 import pytest
 
-from raftstorm.harness.provenance.fingerprint import Fingerprint
+from raftstorm.harness.shrink.real.attempt import Target
 from raftstorm.harness.shrink.real.recording import Recording
-from raftstorm.harness.shrink.real.trials import Target
-from raftstorm.harness.shrink.replay.confirmation import MAX_RUNS, Attempt, Baseline, Conclusion, answer, runs_wanted
-from raftstorm.harness.trials.occurrences import occurrences_in
+from raftstorm.harness.shrink.replay.confirmation import MAX_RUNS, answer, runs_wanted
 from raftstorm.results.analysis.likeness import (
     Repeats,
     is_same,
 )
 from raftstorm.results.analysis.rates import Rate
+from raftstorm.results.bugs.baseline import Baseline
+from raftstorm.results.bugs.fingerprint import Fingerprint
+from raftstorm.results.bugs.fixes import Conclusion
+from raftstorm.results.bugs.occurrences import occurrences_in
 from tests.harness.search.test_bugs import finding, outcome, under
 from tests.harness.shrink.real.test_search import RUN, VALID, Cluster, longest_s, needs, timeline
-from tests.results.test_same_failure import sighting
+from tests.results.bugs.findings import attempt_with
+from tests.results.test_same_failure import observation
 from tests.spans import span
 
 CLASSES = {"cut": "mild", "kill": "mild", "power": "power", "disk": "disk"}
@@ -50,15 +53,15 @@ def reworded(attempt, target):
         failure = finding("stale" if target.harm == "lost" else "lost").failure
     seen = [
         msgspec.structs.replace(each, failure=failure) if is_same(target, each, Repeats.TEST) else each
-        for each in attempt.sightings
+        for each in attempt.observations
     ]
-    return msgspec.structs.replace(attempt, sightings=seen)
+    return msgspec.structs.replace(attempt, failures=tuple(seen))
 
 
 def unchecked(attempt, target):
     """The worst case: the check is skipped in just those runs in which it would have failed."""
-    seen = [each for each in attempt.sightings if not is_same(target, each, Repeats.TEST)]
-    return msgspec.structs.replace(attempt, sightings=seen, promises={"it": seen == attempt.sightings})
+    seen = [each for each in attempt.observations if not is_same(target, each, Repeats.TEST)]
+    return msgspec.structs.replace(attempt, failures=tuple(seen), promises={"it": seen == attempt.observations})
 
 
 def confirm(baseline, attempt, control=None):
@@ -86,15 +89,15 @@ def conclusions(seed):
     ]
     related = rng.sample([mine.fault, other.fault], 2)  # the likeliest fault may be that of the other bug
     recording = Recording(timeline=timeline(*faults), length_s=36, related_ids=related, needs_faults=True)
-    target = sighting(f"{mine.symptom}/{mine.fault}")
+    target = observation(f"{mine.symptom}/{mine.fault}")
     cluster = Cluster(lambda each: run([mine, other], each, rng), recording, budget_s=900, target=Target(target))
     if shrunk := cluster.shrinker.shrink():
         assert mine.fault in shrunk.schedule.script.kinds
         baseline = Baseline(target, {}, ("it",), fingerprint=OLD, rate=shrunk.rate, best_of=shrunk.best_of)
 
         def attempt(build, *bugs):
-            seen = [each.sighting for each in occurrences_in([run(bugs, shrunk.schedule, rng)])]
-            return Attempt({}, fingerprint=build, sightings=seen, promises={"it": True})
+            seen = [each.observation for each in occurrences_in([run(bugs, shrunk.schedule, rng)])]
+            return attempt_with(*seen, fingerprint=build, promises={"it": True})
 
         yield "none", confirm(baseline, lambda: attempt(OLD, mine, other))
         yield "the other bug", confirm(baseline, lambda: attempt(NEW, mine))
@@ -138,5 +141,5 @@ def test_the_related_fault_is_tried_alone_and_varied_before_others_are_added(con
     recording = replace(RUN, related_ids=["c"], variable={"call-timeout": 1, "rate": 100}, needs_faults=True)
     cluster = Cluster(lambda each: needs("c")(each) * condition(each), recording)
     assert cluster.shrinker.shrink().rate.failed == 5
-    assert (longest_s(cluster.trials[1][1]), cluster.trials[1][1].varied) == (3, ())
-    assert max(len(each.script.faults) for _, each, _ in cluster.trials) == 1
+    assert (longest_s(cluster.attempts[1][1]), cluster.attempts[1][1].varied) == (3, ())
+    assert max(len(each.script.faults) for _, each, _ in cluster.attempts) == 1

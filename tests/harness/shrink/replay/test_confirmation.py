@@ -7,45 +7,53 @@ from types import SimpleNamespace
 
 import pytest
 from msgspec import to_builtins
-from msgspec.structs import asdict, replace
+from msgspec.structs import replace
 
 from raftstorm.checkers.raft.polled_invariants import NAME as RAFT_POLLS
 from raftstorm.harness.backends.compose.images import dockerignore_advice
 from raftstorm.harness.backends.source_digest import digest_of_files
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nightly.shared_fixes import share_fixes, with_shared_evidence
-from raftstorm.harness.provenance.fingerprint import Fingerprint
+from raftstorm.harness.nightly.session import share_fixes
 from raftstorm.harness.provenance.stored_code import IMAGES_SIGNATURE, sign_images, trusted_images
 from raftstorm.harness.schedules.writing import toml
-from raftstorm.harness.shrink.replay.attempts import remember
-from raftstorm.harness.shrink.replay.confirmation import Attempt, Baseline, answer, distinct_failures, stored_baseline
-from raftstorm.harness.trials.witnesses import needs_of
+from raftstorm.harness.shrink.replay.attempts import record_night_attempt, remember
+from raftstorm.harness.shrink.replay.baselines import baseline_in, distinct_failures, stored_baseline
+from raftstorm.harness.shrink.replay.confirmation import answer
 from raftstorm.results.analysis.expected_patterns import matching_pattern
 from raftstorm.results.analysis.failure_signature import Failure
 from raftstorm.results.analysis.rates import Rate
-from raftstorm.results.analysis.same_failure import sightings_in
+from raftstorm.results.analysis.same_failure import observations_in
+from raftstorm.results.bugs.baseline import Baseline
+from raftstorm.results.bugs.fingerprint import Fingerprint
+from raftstorm.results.bugs.finished_run import Conditions
+from raftstorm.results.bugs.short_schedule import ShortSchedule
 from raftstorm.results.nightly.comparison import compare_results
-from raftstorm.results.nightly.journal_entry import Revision, ShortSchedule
+from raftstorm.results.nightly.journal_entry import Revision
 from raftstorm.results.nightly.reader import NightlyResult
-from raftstorm.results.storage.run_info import decode_run
+from raftstorm.results.storage.run_info import RunInfo, decode_run
 from raftstorm.results.storage.stored_verdict import decode_verdict
+from tests.results.bugs.findings import attempt_with
 from tests.results.nightly.fake_results import commit, valid_entry, with_failures
-from tests.results.test_same_failure import sighting
+from tests.results.test_same_failure import observation
 
-LOST = sighting("lost/power")
+LOST = observation("lost/power")
 OUTAGE = replace(LOST, failure=Failure("", "", "recovery", "no-recovery"))
-UNRECORDED = {"sighting": OUTAGE, "promises": (), "possible_promises": ("recovery", "failover")}
+UNRECORDED = {"observation": OUTAGE, "promises": (), "possible_promises": ("recovery", "failover")}
 OLD = Fingerprint(test="t", built="a", sources="a")
 FIXED = replace(OLD, built="b", sources="b")
 PARTLY_FIXED = replace(OLD, built="c", sources="c")
 UNCOMMITTED = Fingerprint(test="t")
-PASS = Attempt(
-    {"power": 1}, fingerprint=FIXED, sightings=[], promises={"set": True, "durability": True, "no-crashes": True}
+PASS = attempt_with(
+    fingerprint=FIXED, faults={"power": 1}, promises={"set": True, "durability": True, "no-crashes": True}
 )
 EXPECTED = replace(LOST, failure=replace(LOST.failure, pattern="lost"))
-FAIL = replace(PASS, sightings=[LOST])
+FAIL = replace(PASS, failures=[LOST])
 TERM_FELL, STALLED = (
-    replace(PASS, unknown="it ended early", sightings=[replace(LOST, failure=Failure("", "", RAFT_POLLS, kind, rule))])
+    replace(
+        PASS,
+        conditions=Conditions(unknown="it ended early"),
+        failures=[replace(LOST, failure=Failure("", "", RAFT_POLLS, kind, rule))],
+    )
     for kind, rule in [("term-went-back", "terms-only-grow"), ("no-progress", "everybody-catches-up")]
 )
 RARER = [replace(each, fingerprint=PARTLY_FIXED) for each in (PASS, FAIL)]
@@ -56,9 +64,9 @@ RARER = [replace(each, fingerprint=PARTLY_FIXED) for each in (PASS, FAIL)]
     [
         ((5, 5), [PASS] * 3, [], "Gone: it It occurred in 5 of 5 runs before a change of the build, and in 0 of 3", 0),
         ((5, 5), [PASS], [PASS] * 2, "Gone", 0),
-        ((5, 5), [replace(PASS, sightings=[sighting("stale/power")])] * 3, [], "may now show as: stale", 0),
-        ((5, 5), [replace(PASS, sightings=[sighting("stale/cut")])] * 3, [], "Gone", 0),
-        ((5, 5), [PASS], [replace(PASS, sightings=[sighting("stale/power")])] * 2, "may now show as: stale", 0),
+        ((5, 5), [replace(PASS, failures=[observation("stale/power")])] * 3, [], "may now show as: stale", 0),
+        ((5, 5), [replace(PASS, failures=[observation("stale/cut")])] * 3, [], "Gone", 0),
+        ((5, 5), [PASS], [replace(PASS, failures=[observation("stale/power")])] * 2, "may now show as: stale", 0),
         ((0, 0), [PASS] * 3, [replace(FAIL, fingerprint=OLD)] * 5, "Gone", 0),
         ((5, 5), [PASS, FAIL], [], "Still fails: it It has occurred in 1 of 2 runs", 0),
         ((5, 5), [PASS] * 9, [FAIL], "Still fails", 0),
@@ -71,19 +79,25 @@ RARER = [replace(each, fingerprint=PARTLY_FIXED) for each in (PASS, FAIL)]
         ((5, 5), [replace(PASS, fingerprint=replace(OLD, sources="with a README"))] * 9, [], "no change", 0),
         ((5, 5), [replace(PASS, fingerprint=replace(FIXED, test="shorter"))] * 9, [], "is unknown", 0),
         ((5, 5), [replace(PASS, faults={})] * 9, [], "only 0 of 1 power fault took effect", 0),
-        ((5, 5), [replace(PASS, unknown="no reads")] * 9, [], "inconclusive (no reads)", 0),
-        ((5, 5), [replace(PASS, sightings=[EXPECTED]), *[PASS] * 9], [], "power failure (expected)", 0),
-        ((5, 5), [replace(PASS, unknown="no reads"), PASS, PASS], [], "Not every run counts", 2),
+        ((5, 5), [replace(PASS, conditions=Conditions(unknown="no reads"))] * 9, [], "inconclusive (no reads)", 0),
+        ((5, 5), [replace(PASS, failures=[EXPECTED]), *[PASS] * 9], [], "power failure (expected)", 0),
+        ((5, 5), [replace(PASS, conditions=Conditions(unknown="no reads")), PASS, PASS], [], "Not every run counts", 2),
         ((5, 5), [TERM_FELL, PASS, PASS] * 2, [], "Not every run counts", 2),
-        ((5, 5), [replace(PASS, skipped_restart=True)] * 9, [], "the final restart was skipped", 0),
+        (
+            (5, 5),
+            [replace(PASS, conditions=Conditions(skipped_restart=True))] * 9,
+            [],
+            "the final restart was skipped",
+            0,
+        ),
         ((5, 5), [replace(PASS, promises={"set": False})] * 9, [], '"set" was not checked', 0),
-        ((5, 5), [PASS], [replace(PASS, promises=None)] * 9, "its checks were not recorded", 1),
+        ((5, 5), [PASS], [replace(PASS, promises={})] * 9, "its checks were not recorded", 1),
         ((1, 3), [PASS] * 99, [], "too uncertain (1 of 3 runs): go back", 0),
         ((1, 3), [PASS] * 99, [replace(PASS, fingerprint=OLD)] * 14, "too uncertain (1 of 17 runs): shrink", 0),
         ((1, 3), [PASS] * 9, [replace(FAIL, fingerprint=OLD)] * 2, "Gone", 0),
         ((2, 2), [PASS] * 9, [], "Gone", 0),
         ((0, 5), [PASS] * 99, [], "shrink the run", 0),
-        ((5, 5), [replace(PASS, sightings=[sighting("lost/none")])] * 9, [], "as: lost, without any fault", 0),
+        ((5, 5), [replace(PASS, failures=[observation("lost/none")])] * 9, [], "as: lost, without any fault", 0),
         ((5, 5), [replace(PASS, fingerprint=UNCOMMITTED)] * 9, [], "commit yours", 0),
         ((5, 5), [replace(PASS, fingerprint=UNCOMMITTED)] * 9, [replace(FAIL, fingerprint=OLD)], "commit yours", 0),
         ((5, 5), [PASS] * 3, [replace(each, fingerprint=UNCOMMITTED) for each in (PASS, FAIL)], "in 5 of 5 runs", 0),
@@ -125,7 +139,8 @@ def test_runs_that_another_safety_rule_has_ended_need_only_be_outnumbered(ended,
 )
 def test_only_runs_that_checked_the_violated_promise_count(recorded, run, is_gone):
     baseline = replace(Baseline(LOST, {}, ("set",), fingerprint=OLD, rate=Rate(5, 5)), **recorded)
-    assert (answer(baseline, [replace(PASS, **run)] * 9).conclusion == "gone") is is_gone
+    attempt = replace(PASS, **run) if "promises" in run else replace(PASS, conditions=Conditions(**run))
+    assert (answer(baseline, [attempt] * 9).conclusion == "gone") is is_gone
 
 
 @pytest.mark.heavy
@@ -154,7 +169,7 @@ def exit_at(site):
 
 
 def crash_at(site):
-    crash = sighting("crash/kill")
+    crash = observation("crash/kill")
     return replace(crash, failure=replace(crash.failure, site=site))
 
 
@@ -171,12 +186,12 @@ def crash_at(site):
         (exit_at("1 without an error message"), exit_at("1 after logging connected"), "still-fails"),
         (exit_at("1 after logging elected"), exit_at("1 without an error message"), "still-fails"),
         (exit_at("1 after logging elected"), exit_at("2 after logging connected"), "gone"),
-        (sighting("vague/cut"), sighting("stale/cut"), "nothing-shown"),
-        (sighting("vague/cut"), sighting("crash/cut"), "gone"),
+        (observation("vague/cut"), observation("stale/cut"), "nothing-shown"),
+        (observation("vague/cut"), observation("crash/cut"), "gone"),
     ],
 )
 def test_a_failure_that_only_looks_different_is_not_gone(before, after, conclusion):
-    attempts = [replace(PASS, sightings=[after], promises=PASS.promises | {"recovery": True})] * 9
+    attempts = [replace(PASS, failures=[after], promises=PASS.promises | {"recovery": True})] * 9
     assert answer(Baseline(before, {}, ("set",), fingerprint=OLD, rate=Rate(5, 5)), attempts).conclusion == conclusion
 
 
@@ -238,11 +253,11 @@ def test_a_violation_is_not_gone_while_its_consequence_remains():
     loss = {"checker": "set: set-full", "kind": "lost", "text": "1 was lost"}
     cause = {"rule": rule, "text": "two led", "claims": [{"text": "two led"}], "anomalies": [0, 1]}
     verdict = {"anomalies": [violation, loss], "cause": cause}
-    needs = needs_of(next(iter(sightings_in(decode_verdict(verdict)))), decode_verdict(verdict), PASS)
-    table = to_builtins(Baseline(**asdict(needs), fingerprint=OLD, rate=Rate(5, 5)))
+    needs = baseline_in(next(iter(observations_in(decode_verdict(verdict)))), decode_verdict(verdict), PASS, RunInfo())
+    table = to_builtins(replace(needs, fingerprint=OLD, rate=Rate(5, 5)))
     baseline = stored_baseline(tomllib.loads(f"reproduces = {toml(table)}"), "reproducer.toml")
     for kind, is_alike in (("lost-element", True), ("duplicated", False)):
-        attempt = replace(PASS, sightings=[*sightings_in(decode_verdict({"anomalies": [loss | {"kind": kind}]}))])
+        attempt = replace(PASS, failures=[*observations_in(decode_verdict({"anomalies": [loss | {"kind": kind}]}))])
         assert ("may now show as" in answer(baseline, [attempt] * 9).reason) == is_alike
 
 
@@ -263,7 +278,7 @@ def of_original(attempt):
         ([PASS, PASS, PASS, FAIL], PASS, ORIGINAL, "still-fails"),
         ([PASS] * 3, replace(PASS, fingerprint=PARTLY_FIXED), ORIGINAL, "nothing-shown"),
         ([PASS] * 3, replace(PASS, faults={}), ORIGINAL, "nothing-shown"),
-        ([PASS] * 3, PASS, replace(ORIGINAL, sighting=sighting("lost/cut")), "nothing-shown"),
+        ([PASS] * 3, PASS, replace(ORIGINAL, observation=observation("lost/cut")), "nothing-shown"),
         ([PASS] * 3, PASS, replace(ORIGINAL, journal="another"), "nothing-shown"),
     ],
 )
@@ -282,15 +297,24 @@ def test_a_reproducer_cannot_put_its_journal_elsewhere(tmp_path):
 def test_a_night_and_a_reproducer_confirm_a_fix_for_each_other(tmp_path):
     bug = replace(LOST.failure, system="raft")
     schedule = ShortSchedule(
-        failure=bug, text="", options={}, size="", failed=5, runs=5, sighting=LOST, needs=REPRODUCER, journal="shared"
+        failure=bug,
+        text="",
+        options={},
+        size="",
+        failed=5,
+        runs=5,
+        observation=LOST,
+        needs=REPRODUCER,
+        journal="shared",
     )
 
     def night(day, attempts):
         folder, entries = tmp_path / "nights" / str(day), []
         for number, attempt in enumerate(attempts):
             entry = valid_entry(random.Random(day), day, Revision(commit=commit(day), clean=True), "kills", number)
-            entry = with_failures(entry, tuple(replace(each, failure=bug) for each in attempt.sightings))
-            entries.append(with_shared_evidence(replace(entry, schedule=schedule), attempt, folder))
+            entry = with_failures(entry, tuple(replace(each, failure=bug) for each in attempt.observations))
+            fix = record_night_attempt(schedule, attempt, folder.parent)
+            entries.append(replace(entry, schedule=schedule, fingerprint=attempt.fingerprint, fix=fix))
         return NightlyResult(folder, tuple(entries))
 
     broken = night(1, [replace(FAIL, fingerprint=OLD)])
@@ -310,6 +334,6 @@ def test_a_known_failure_is_not_another_one_under_its_other_symptom():
         for checker, kind in (("linearizable", "stale-read"), ("linearizable-by-index", "index-behind"))
     ]
     verdict = decode_verdict({"anomalies": anomalies})
-    for known in sightings_in(verdict):
+    for known in observations_in(verdict):
         assert distinct_failures([verdict], [known]) == []
     assert len(distinct_failures([verdict], [LOST])) == 1

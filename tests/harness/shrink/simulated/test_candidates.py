@@ -11,13 +11,13 @@ import pytest
 from raftstorm.checkers.history import decode
 from raftstorm.checkers.shrinking import minimize
 from raftstorm.harness.batch.executors import WorkerDied
+from raftstorm.harness.batch.simulation_task import SimulationTask, run_simulation
 from raftstorm.harness.options.plan import create_plan
 from raftstorm.harness.schedules import from_timetable
 from raftstorm.harness.shrink.simulated import checkpoint
 from raftstorm.harness.shrink.simulated.candidate import Candidate, Goal, common_prefix
 from raftstorm.harness.shrink.simulated.search import capture_failing_run, run_candidate, to_scripted_run
 from raftstorm.harness.simulation.simulate import simulate
-from raftstorm.harness.trials.trial import Trial, run_trial
 from raftstorm.results.analysis.failure_signature import Failure
 from tests.harness.search.helpers import experiment
 from tests.harness.simulation.external.test_commands import adapter
@@ -76,16 +76,19 @@ def test_a_checkpoint_that_dies_is_replaced():
 @pytest.mark.heavy
 def test_a_candidate_ends_after_the_final_reads_if_it_has_missed_its_goal():
     base = scripted()
-    missed, complete = run_candidate(candidate(base)), run_trial(Trial(base.experiment, script=base.script))
-    assert not missed.findings
+    missed, complete = (
+        run_candidate(candidate(base)),
+        run_simulation(SimulationTask(base.experiment, script=base.script)),
+    )
+    assert not missed.unexpected
     assert 2 < missed.virtual_s < complete.virtual_s - 2
 
 
 def test_a_candidate_ends_at_a_violation_that_would_not_end_the_run():
     run = capture_failing_run(create_plan(experiment(bug="answer-on-append", nemesis="none", **SMALL)))
     found = run_candidate(Candidate(run.scripted.experiment, 0, run.scripted.script, goal=run.goal))
-    assert found.findings
-    assert {finding.failure for finding in found.findings} <= run.failures
+    assert found.unexpected
+    assert {finding.failure for finding in found.unexpected} <= run.failures
     assert found.failed_after_s == run.failed_after_s
     assert found.virtual_s == pytest.approx(run.main_start_s + run.failed_after_s, abs=0.001)
 

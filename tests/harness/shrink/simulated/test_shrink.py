@@ -16,7 +16,9 @@ from raftstorm.checkers.history import decode
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.batch.executors import InlineExecutor
 from raftstorm.harness.batch.pool import Pool
+from raftstorm.harness.batch.simulation_task import SimulationTask, run_simulation
 from raftstorm.harness.nemesis.program import Span
+from raftstorm.harness.options.experiment import run_command
 from raftstorm.harness.options.plan import create_plan
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.schedules import Script, from_timetable
@@ -30,11 +32,11 @@ from raftstorm.harness.shrink.simulated.search import (
 from raftstorm.harness.shrink.stored_plan import load_simulation_plan
 from raftstorm.harness.simulation.simulate import Simulated, simulate
 from raftstorm.harness.systems.raft import RaftSystem
-from raftstorm.harness.trials.trial import Trial, TrialOutcome, run_command, run_trial
+from raftstorm.results.bugs.finished_run import FinishedRun, Outcome
 from raftstorm.results.storage.store import RunFolder
 from tests.command import command
 from tests.harness.search.helpers import BUGGY, FOUND, MAX_SEEDS, experiment, first_finding, outcome
-from tests.harness.trials.findings import finding_of
+from tests.results.bugs.findings import finding_of
 from tests.sampling import slow_after
 from tests.spans import span
 
@@ -60,11 +62,11 @@ def scripted(*, faults: int = 6, operations: int = 40, **options: Any) -> Script
     )
 
 
-def shrinker(fails: Callable[[Trial, Script], bool]) -> Shrinker:
-    def work(trial: Trial) -> TrialOutcome:
-        assert trial.script is not None
-        assert trial.script.operations
-        return outcome(1, found=fails(trial, trial.script), number=trial.number)
+def shrinker(fails: Callable[[SimulationTask, Script], bool]) -> Shrinker:
+    def work(task: SimulationTask) -> FinishedRun:
+        assert task.script is not None
+        assert task.script.operations
+        return outcome(1, found=fails(task, task.script), number=task.number)
 
     return Shrinker(Pool(InlineExecutor(), work), FAILURES)
 
@@ -74,7 +76,7 @@ def keys(script: Script) -> set[str | None]:
 
 
 def test_only_needed_faults_and_operations_remain() -> None:
-    def fails(trial: Trial, script: Script) -> bool:
+    def fails(task: SimulationTask, script: Script) -> bool:
         return {"k3", "k10"} <= keys(script) and any(fault.at_s == 2 for fault in script.spans)
 
     small = shrinker(fails).shrink(scripted())
@@ -85,7 +87,7 @@ def test_only_needed_faults_and_operations_remain() -> None:
 
 
 def test_needed_nodes_remain() -> None:
-    small = shrinker(lambda trial, script: trial.experiment.nodes == 5).shrink(scripted())
+    small = shrinker(lambda task, script: task.experiment.nodes == 5).shrink(scripted())
     assert small.experiment.nodes == 5
     assert (len(small.script.faults), len(small.script.operations)) == (0, 1)
 
@@ -93,9 +95,9 @@ def test_needed_nodes_remain() -> None:
 def test_time_after_the_failure_is_removed_first() -> None:
     tried: list[float] = []
 
-    def fails(trial: Trial, script: Script) -> bool:
-        tried.append(trial.experiment.time_limit)
-        return trial.experiment.time_limit >= 4
+    def fails(task: SimulationTask, script: Script) -> bool:
+        tried.append(task.experiment.time_limit)
+        return task.experiment.time_limit >= 4
 
     small = shrinker(fails).shrink(scripted(), failed_after_s=4.0)
     assert tried[0] == 4.5
@@ -103,7 +105,7 @@ def test_time_after_the_failure_is_removed_first() -> None:
 
 
 def test_time_before_the_needed_fault_is_removed() -> None:
-    def fails(trial: Trial, script: Script) -> bool:
+    def fails(task: SimulationTask, script: Script) -> bool:
         faults = [fault for fault in script.spans if fault.fault.exact == {"nodes": ["n4"]}]
         return any(
             op.key == "k36" and op.time == (fault.at_s + 1) * SECOND for op in script.operations for fault in faults
@@ -115,14 +117,14 @@ def test_time_before_the_needed_fault_is_removed() -> None:
 
 
 def test_final_checks_do_not_stand_in_for_the_operations() -> None:
-    def fails(trial: Trial, script: Script) -> bool:
-        return trial.experiment.final_restart is not False or {"k3", "k10"} <= keys(script)
+    def fails(task: SimulationTask, script: Script) -> bool:
+        return task.experiment.final_restart is not False or {"k3", "k10"} <= keys(script)
 
     assert keys(shrinker(fails).shrink(scripted()).script) == {"k3", "k10"}
 
 
 def test_final_checks_remain_if_only_they_fail() -> None:
-    small = shrinker(lambda trial, script: trial.experiment.final_restart is not False).shrink(scripted())
+    small = shrinker(lambda task, script: task.experiment.final_restart is not False).shrink(scripted())
     assert small.experiment.final_restart is None
 
 
@@ -147,20 +149,20 @@ def test_script_repeats_a_random_run(seed: int) -> None:
 
 def test_different_failure_does_not_count() -> None:
     other = finding_of("register: linearizable", "stale-read", "text")
-    assert not shrinker(lambda trial, script: True).is_original(other)
-    assert shrinker(lambda trial, script: True).is_original(FOUND)
+    assert not shrinker(lambda task, script: True).is_original(other)
+    assert shrinker(lambda task, script: True).is_original(FOUND)
 
 
 def test_other_timings_are_tried() -> None:
     failure = FailingRun(scripted(), FAILURES, main_start_s=0.6, failed_after_s=None)
-    found = shrinker(lambda trial, script: "0:2:network+machine" in trial.experiment.fork).reproduce(failure)
+    found = shrinker(lambda task, script: "0:2:network+machine" in task.experiment.fork).reproduce(failure)
     assert found == scripted().with_fork("0:2:network+machine")
-    assert shrinker(lambda trial, script: False).reproduce(failure) is None
-    assert shrinker(lambda trial, script: True).reproduce(failure) == scripted()
+    assert shrinker(lambda task, script: False).reproduce(failure) is None
+    assert shrinker(lambda task, script: True).reproduce(failure) == scripted()
 
 
 def test_interruption_keeps_the_smallest_so_far() -> None:
-    search = shrinker(lambda trial, script: True)
+    search = shrinker(lambda task, script: True)
     search.progress.interrupted = lambda: search.totals.runs >= 2
     small = search.shrink(scripted())
     assert search.totals.runs == 2
@@ -206,7 +208,7 @@ def test_scripted_run_fails_in_the_same_way() -> None:
     tried, found = first_finding(**BUGGY)
     failure = capture_failing_run(create_plan(tried))
     assert failure is not None
-    assert failure.failures == frozenset(each.failure for each in found.findings)
+    assert failure.failures == frozenset(each.failure for each in found.unexpected)
     assert any(map(fails_when_scripted, range(1, MAX_SEEDS)))
 
 
@@ -214,8 +216,8 @@ def fails_when_scripted(seed: int) -> bool:
     failure = capture_failing_run(create_plan(experiment(seed=seed, **BUGGY)))
     if failure is None:
         return False
-    again = run_trial(Trial(failure.scripted.experiment, script=failure.scripted.script))
-    return not failure.failures.isdisjoint(each.failure for each in again.findings)
+    again = run_simulation(SimulationTask(failure.scripted.experiment, script=failure.scripted.script))
+    return not failure.failures.isdisjoint(each.failure for each in again.unexpected)
 
 
 @pytest.mark.heavy
@@ -271,8 +273,8 @@ def test_runs_that_cannot_be_shrunk(capsys: pytest.CaptureFixture[str], monkeypa
 
 
 def test_harness_errors_are_not_taken_as_proof_of_minimality() -> None:
-    crashed = TrialOutcome(seed=1, verdict=Verdict.UNKNOWN, error="MemoryError")
-    search = Shrinker(Pool(InlineExecutor(), lambda trial: crashed), FAILURES)
+    crashed = FinishedRun(seed=1, outcome=Outcome.UNKNOWN, error="MemoryError")
+    search = Shrinker(Pool(InlineExecutor(), lambda task: crashed), FAILURES)
     assert search.shrink(scripted()) == scripted()
     assert "harness error (seed 1: MemoryError)" in search.caveat
 

@@ -5,9 +5,9 @@ from itertools import combinations
 import msgspec
 import pytest
 
-from raftstorm.results.analysis.fix_evidence import Needs
 from raftstorm.results.analysis.triggers import classes_in, harshest_class
-from raftstorm.results.nightly.journal_entry import ShortSchedule
+from raftstorm.results.bugs.baseline import Baseline
+from raftstorm.results.bugs.short_schedule import ShortSchedule
 from raftstorm.results.storage.migration.failures import (
     convert_needs,
     convert_short_schedule,
@@ -47,24 +47,24 @@ def test_a_trigger_is_a_class(stored, today):
 )
 def test_a_promise_that_was_not_recorded_follows_from_the_anomaly(failure, recorded, made, required):
     stored = {"sighting": {"failure": failure}, "faults": {}, "promises": recorded}
-    assert list(msgspec.convert(convert_needs(stored), Needs).promises_among(made)) == required
+    assert list(msgspec.convert(convert_needs(stored), Baseline).promises_among(made)) == required
 
 
 def test_a_schedule_gets_its_needs_and_todays_options():
     stored = SCHEDULE | {"options": {"longest-recovery": 60}, "promises": ["durability"]}
     schedule = msgspec.convert(convert_short_schedule(stored), ShortSchedule)
     assert schedule.options == {"max-recovery": 60}
-    assert schedule.needs == Needs(schedule.sighting, {}, ("durability",))
-    assert schedule.sighting.failure == schedule.failure
+    assert schedule.needs == Baseline(schedule.observation, {}, ("durability",))
+    assert schedule.observation.failure == schedule.failure
 
 
-def test_a_schedule_without_a_sighting_has_the_classes_of_its_circumstances():
+def test_a_schedule_without_a_observation_has_the_classes_of_its_circumstances():
     terms = ("kill", "power", "final-restart", "failover", "power failure", "disk fault", "no fault", "fault")
     for circumstances in (each for size in (1, 2, 3, 4) for each in combinations(terms, size)):
         stored = SCHEDULE | {"circumstances": list(circumstances)}
-        sighting = msgspec.convert(convert_short_schedule(stored), ShortSchedule).sighting
-        assert sighting.classes == classes_in(circumstances)
-        assert sighting.failure.trigger == harshest_class(circumstances)
+        observation = msgspec.convert(convert_short_schedule(stored), ShortSchedule).observation
+        assert observation.classes == classes_in(circumstances)
+        assert observation.failure.trigger == harshest_class(circumstances)
 
 
 @pytest.mark.parametrize(

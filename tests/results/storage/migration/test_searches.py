@@ -4,10 +4,9 @@ import json
 
 import pytest
 
-from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.batch.journal import Journal
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.trials.trial import OUTCOME_LINES, TrialOutcome
+from raftstorm.results.bugs.finished_run import RUN_LINES, FinishedRun, Outcome
 from raftstorm.results.storage.migration.searches import FORMAT, migrate_settings
 
 FINDING = {"checker": "simulation", "kind": "safety", "text": "at 1.5 s: n2 voted twice in term 3: for n1 and n3"}
@@ -45,24 +44,24 @@ def test_todays_settings_are_unchanged():
 )
 def test_one_suspect_episode_applies_to_all_circumstances(members, episodes):
     line = OLD_LINE | {"findings": [FINDING | {"after": [["kill"], ["pause"]]} | members]}
-    findings = OUTCOME_LINES.decode(json.dumps(line).encode(), "trials.jsonl").findings
+    findings = RUN_LINES.decode(json.dumps(line).encode(), "trials.jsonl").unexpected
     assert [each.episode for each in findings] == episodes
 
 
 def journal_with(tmp_path, line):
     (tmp_path / "trials.jsonl").write_text(json.dumps(line) + "\n")
-    return Journal(tmp_path / "trials.jsonl", OUTCOME_LINES)
+    return Journal(tmp_path / "trials.jsonl", RUN_LINES)
 
 
 def test_a_resumed_journal_has_lines_of_both_formats(tmp_path):
     journal = journal_with(tmp_path, OLD_LINE | {"findings": [FINDING | {"spoils": True}]})
     before = journal.path.read_text()
-    added = TrialOutcome(seed=2, verdict=Verdict.UNKNOWN, error="another")
+    added = FinishedRun(seed=2, outcome=Outcome.UNKNOWN, error="another")
     with journal:
         journal.append(added)
     old, new = journal.read()
     assert (old.error, old.choices, new) == ("a traceback", {"check-timeout": 10}, added)
-    [finding] = old.findings
+    [finding] = old.unexpected
     assert (finding.failure.id, finding.group, finding.hides_others) == ("# voted twice in term #", 1, True)
     assert json.loads(journal.path.read_text().removeprefix(before))["format"] == FORMAT
 
@@ -92,5 +91,28 @@ def test_a_line_that_cannot_be_read_is_named(tmp_path, members, message):
 )
 def test_a_finding_without_a_rule_is_identified_by_its_words(one, other, same):
     line = OLD_LINE | {"findings": [FINDING | {"text": one}, FINDING | {"text": other}]}
-    first, second = OUTCOME_LINES.decode(json.dumps(line).encode(), "trials.jsonl").findings
+    first, second = RUN_LINES.decode(json.dumps(line).encode(), "trials.jsonl").unexpected
     assert (first.failure == second.failure) is same
+
+
+def test_expected_failures_keep_groups_of_their_own():
+    lost = {"system": "", "workload": "set", "checker": "set-full", "kind": "lost"}
+    findings = [{"failure": lost, "group": 1}]
+    expected = [{"failure": lost | {"pattern": "lost"}, "group": 1}]
+    reach = {"seconds": 9, "avoided": ["any strike when a node is elected"]}
+    line = {"format": 4, "seed": 1, "verdict": "invalid", "findings": findings, "expected": expected, "reach": reach}
+    run = RUN_LINES.decode(json.dumps(line | {"wall_s": 12, "faults": {"kill": 2}}).encode(), "trials.jsonl")
+    assert [group.primary.pattern for group in run.groups] == ["", "lost"]
+    assert (run.seconds, run.faults) == (12, {"kill": 2})
+    assert run.main_phase.avoided == ("any action when a node is elected",)
+
+
+def test_the_attempts_at_a_reproducer_keep_what_they_did_and_confirmed():
+    lost = {"failure": {"system": "", "workload": "set", "checker": "set-full", "kind": "lost"}, "text": ""}
+    fix = {"sighting": lost, "before": {"failed": 5, "runs": 5}, "after": {"failed": 0, "runs": 2}}
+    done = {"faults": {"power": 1}, "checked": {"set": True}, "forms": ["scan"], "skipped_restart": True}
+    line = done | {"fingerprint": {"test": "t"}, "sightings": [lost], "fixes": [fix]}
+    run = RUN_LINES.decode(json.dumps(line).encode(), "it.jsonl")
+    assert (run.faults, run.promises, run.tested_forms) == ({"power": 1}, {"set": True}, ("scan",))
+    assert (run.conditions.skipped_restart, run.fingerprint.test, run.fix.after.runs) == (True, "t", 2)
+    assert run.observations == [run.fix.observation]
