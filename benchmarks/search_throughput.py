@@ -141,22 +141,22 @@ def search(executable, options, seed, work):
 
 def figures(work, cpu_s, elapsed_s):
     store = open_search(work / "search")
-    outcomes = [outcome for outcome in store.journal.read() if outcome.reach]
-    episodes = [episode for outcome in outcomes for episode in outcome.reach.episodes]
+    outcomes = [outcome for outcome in store.journal.read() if outcome.main_phase]
+    episodes = [episode for outcome in outcomes for episode in outcome.main_phase.episodes]
     effective = Counter(episode.family for episode in episodes if episode.complete)
     wall_s = Counter()
     for outcome in outcomes:
         history = work / f"{store.run_path(outcome).name}.jsonl"
-        seconds = wall_seconds(history, "latency" in outcome.reach.background)
-        wall_s.update({**seconds, OUTSIDE: outcome.wall_s - seconds.total()})
+        seconds = wall_seconds(history, "latency" in outcome.main_phase.background)
+        wall_s.update({**seconds, OUTSIDE: outcome.seconds - seconds.total()})
     count = max(1, effective.total())
     return {
         "runs": len(outcomes),
         "valid runs": sum(outcome.verdict == "valid" for outcome in outcomes),
         "episodes": len(episodes),
         "episodes that took effect": effective.total(),
-        "elections": sum(outcome.reach.elections for outcome in outcomes),
-        "writes": sum(outcome.reach.writes for outcome in outcomes),
+        "elections": sum(outcome.main_phase.elections for outcome in outcomes),
+        "writes": sum(outcome.main_phase.writes for outcome in outcomes),
         "clusters at once": wall_s.total() / elapsed_s,
         "busy CPUs": cpu_s.total() / elapsed_s,
         **{f"wall s per effective episode: {name}": wall_s[name] / count for name in (*ACTIVITIES, BETWEEN, OUTSIDE)},

@@ -51,7 +51,7 @@ class ClusterRunner:
     def run(
         self, tasks: Iterable[ClusterTask], tick: Callable[[], object]
     ) -> Iterator[tuple[ClusterTask, FinishedRun]]:
-        """Runs the runs and yields each outcome as it arrives. Meanwhile, it calls `tick` regularly."""
+        """Executes the tasks, and yields each outcome as it arrives. Meanwhile, it calls `tick` regularly."""
 
         def poll() -> None:
             self._note_delays()

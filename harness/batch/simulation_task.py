@@ -7,7 +7,7 @@ import traceback
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import msgspec
 
@@ -23,10 +23,6 @@ from raftstorm.harness.run.finished_run import finished_run
 from raftstorm.harness.run.in_memory_check import brief_verdict, check_simulated
 from raftstorm.harness.schedules import Script
 from raftstorm.results.bugs.finished_run import FinishedRun, Outcome
-
-if TYPE_CHECKING:
-    pass
-
 
 DEFAULTS: Final[Mapping[str, Any]] = {"cluster": "sim", "workload": "all", "time-limit": 20.0, "rate": 60.0}
 """Searches default to shorter runs with less load than `raftstorm run`, so that they cover more seeds."""

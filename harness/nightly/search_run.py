@@ -44,7 +44,7 @@ from raftstorm.harness.search.real.space import read_space
 from raftstorm.harness.search.real.survey_results import survey_table
 from raftstorm.harness.search.search_page import render_search_page
 from raftstorm.harness.search.search_store import JOURNAL, SearchSettings, SearchStore, create_search, open_search
-from raftstorm.results.bugs.bug_list import CARRIED_OVER, Reduction
+from raftstorm.results.bugs.bug_list import CARRIED_OVER, Reduction, ranked_bugs
 from raftstorm.results.bugs.finished_run import RUN_LINES, Conditions, FinishedRun, Outcome
 from raftstorm.results.bugs.totals import SearchTotals
 from raftstorm.results.nightly.journal_entry import CellRun
@@ -98,7 +98,11 @@ def salvage_search(run: PlannedRun, search: Search, entry: CellRun) -> TaskResul
         result = result._replace(outcomes=_new_outcomes(search, run.search_folder))
         result = result._replace(search_page=_search_page(open_search(run.search_folder)))
     shutil.rmtree(run.search_folder, ignore_errors=True)
-    return result
+    titles = [bug.group.title for bug in ranked_bugs(result.outcomes)]
+    if not titles or entry.has_verdict:
+        return result
+    reason = f"{entry.reason} Until then, it had found: {'; '.join(titles)}"
+    return result._replace(entry=msgspec.structs.replace(entry, reason=reason))
 
 
 def _create_store(run: PlannedRun, search: Search) -> SearchStore:

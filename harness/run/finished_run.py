@@ -31,6 +31,8 @@ def finished_run(
     """`folder` is None for a run that was not stored. Raises StoreError.
 
     Its failures name the `system`. `error` describes a harness error that occurred during it."""
+    if verdict.not_kept:  # as on a full disk, where its files may be incomplete
+        folder = None
     info = folder.info() if folder else RunInfo()
     failures = failures_in(verdict, system)
     has_unexpected = any(not each.failure.pattern for each in failures)

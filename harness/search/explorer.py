@@ -33,7 +33,7 @@ class SearchStrategy(Protocol):
         should_stop: Callable[[], bool],
         tick: Callable[[], object],
     ) -> Iterator[tuple[Any, FinishedRun]]:
-        """Runs a run for each pair of a run number and a seed, until `should_stop` returns True."""
+        """Executes a task for each pair of a run number and a seed, until `should_stop` returns True."""
 
 
 class Explorer:
@@ -61,7 +61,7 @@ class Explorer:
         max_runs: int | None,
         create_strategy: Callable[[list[FinishedRun]], SearchStrategy] | None = None,
     ) -> Iterator[tuple[T, FinishedRun]]:
-        """Runs runs and yields those that fail.
+        """Executes runs, and yields those that fail.
 
         `create_strategy` receives the outcomes in the journal. Without it, the runs are simulated."""
         with self._store.journal as journal:

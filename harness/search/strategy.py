@@ -82,7 +82,7 @@ def with_choices(experiment: Experiment, seed: int, choices: Mapping[str, Any]) 
 
 
 class Strategy:
-    """Runs the runs of one search. It chooses the `varied` options."""
+    """Plans the runs of one search. It chooses the `varied` options."""
 
     def __init__(
         self,
@@ -109,7 +109,7 @@ class Strategy:
         should_stop: Callable[[], bool],
         tick: Callable[[], object],
     ) -> Iterator[tuple[SimulationTask, FinishedRun]]:
-        """Runs a run for each pair of a run number and a seed, until `should_stop` returns True."""
+        """Executes a task for each pair of a run number and a seed, until `should_stop` returns True."""
         for _, same_round in groupby(runs, lambda run: (self._round(run[0]), self._aimed_round_start(run[0]))):
             tasks = (self.task(*run) for run in takewhile(lambda _: not should_stop(), same_round))
             for task, outcome in runner.run(tasks, tick):

@@ -65,7 +65,8 @@ def _seek_target(folder: RunFolder, run: RunInfo, stored: _StoredSimulation) -> 
     paused = {"text": "paused; this run has no anomalies"}
     if stored.by_hand:
         *earlier, last = stored.by_hand
-        return SeekTarget(tuple(earlier), last.event, last.at_ns, paused)
+        is_same_simulator = run.version == version("raftstorm")  # another one numbers its events differently
+        return SeekTarget(tuple(earlier), last.event if is_same_simulator else NEVER, last.at_ns, paused)
     return SeekTarget((), NEVER, run.main_phase.begin if run.main_phase else 0, paused)
 
 

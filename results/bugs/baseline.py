@@ -109,7 +109,8 @@ def may_hide(baseline: Baseline, run: FinishedRun) -> bool:
     """Returns True if a run does not count for a reason that the bug itself may have caused."""
     if is_missed_by_chance(baseline, run):
         return False
-    return bool(run.promises) and bool(missing_evidence(replace(baseline, faults={}), run))
+    is_recorded = bool(run.promises or (run.conditions and run.conditions.unknown))
+    return is_recorded and bool(missing_evidence(replace(baseline, faults={}), run))
 
 
 def ended_at_other_rule(baseline: Baseline, run: FinishedRun) -> bool:
@@ -164,6 +165,10 @@ def missing_evidence(baseline: Baseline, run: FinishedRun) -> str:
         return "the final restart was skipped"
     if baseline.needs_power_loss and done.cut_power is False:
         return "the final restart did not cut the power"
+    return _missing_checks(baseline, run, done)
+
+
+def _missing_checks(baseline: Baseline, run: FinishedRun, done: Conditions) -> str:
     if not (required := baseline.promises_among(run.promises)):
         return "the promise that it violated was not recorded"
     withdrawn = {entry.partition("@")[0] for entry in done.withdrawn if entry not in baseline.withdrawn}

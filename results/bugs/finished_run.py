@@ -65,7 +65,7 @@ class FinishedRun(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     digest: str = ""
     """Identifies all that happened in a search's simulation."""
 
-    # How it ended. The manual gives the keys "came" and "witness".
+    # How it ended. A night's journal is documented with the keys "came" and "witness".
     outcome: Outcome = msgspec.field(name="came")
     """One of "valid", "invalid", "unknown", "harness failure" and "starved machine"."""
     failures: tuple[ObservedFailure, ...] = ()

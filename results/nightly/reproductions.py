@@ -5,7 +5,7 @@ The journal keeps it apart from the other failures, so it is never compared with
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 
 import msgspec
 
@@ -76,7 +76,7 @@ def is_expected(failure: Failure, expected: Iterable[str]) -> bool:
     )
 
 
-def expected_groups(groups: Sequence[FailureGroup], expected: Iterable[str]) -> set[FailureGroup]:
+def expected_groups(groups: Sequence[FailureGroup], expected: Collection[str]) -> set[FailureGroup]:
     """Returns the failures that match the expected-failure patterns.
 
     A pattern matches a failure's secondary symptoms only if it matches no failure by name. Expecting stale reads
@@ -86,4 +86,14 @@ def expected_groups(groups: Sequence[FailureGroup], expected: Iterable[str]) -> 
     for pattern in expected:
         named = {group for group in groups if is_expected(group.primary, [pattern])}
         covered |= named or {group for group in groups if any(is_expected(each, [pattern]) for each in group.symptoms)}
-    return covered
+    return {group for group in covered if not _is_partly_expected(group, expected)}
+
+
+def _is_partly_expected(group: FailureGroup, expected: Collection[str]) -> bool:
+    """One symptom can have several names, as in two workloads, and a pattern covers only the one that it gives.
+
+    Another checker of the same workload has only seen the same anomaly again."""
+    primary = group.primary
+    alike = [each for each in group.symptoms if each.key == primary.key]
+    names = [each for each in alike if each.workload != primary.workload or each.checker == primary.checker]
+    return len({is_expected(each, expected) for each in names}) > 1

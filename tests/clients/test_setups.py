@@ -132,7 +132,8 @@ def test_a_user_who_may_not_call_info_still_finds_the_primary(raftstorm):
     login = "--param username=app --param password=app-example"
     options = "--schedule cut.toml --time-limit 7 --rate 60 --forms plain --not-promised durability"
     result = raftstorm("redis-acl", f"run {COMPOSE} --system redis {options} {login}")
-    assert (result.code, "redis2, redis3 served no request (not-leader" in result.text) == (0, True)
+    tested = (result.runs[-1] / "verdict.json").read_text()
+    assert (result.code, "redis2, redis3 served no request (not-leader" in tested) == (0, True)
 
 
 @slow

@@ -22,7 +22,7 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 
 from raftstorm.harness.backends.selection import DEFAULT
-from raftstorm.harness.batch.dask.journal_copy import keeping_journal
+from raftstorm.harness.batch.dask.journal_copy import JournalReceiver
 from raftstorm.harness.batch.dask.payload import (
     INPUT_OPTIONS,
     Request,
@@ -41,6 +41,7 @@ from raftstorm.results.storage.errors import StoreError
 
 try:
     from distributed import Client, KilledWorker, Security, rpc
+    from distributed.client import ClosedClientError
 
     from raftstorm.harness.batch.dask import worker
     from raftstorm.harness.batch.dask.worker import source_fingerprint
@@ -108,6 +109,11 @@ def _host(address: str) -> str:
     return str(urlsplit(address).hostname)
 
 
+def _cancel(future: Any) -> None:
+    with suppress(ClosedClientError):  # the scheduler is lost, which the next submission reports
+        future.cancel()
+
+
 class DaskCluster:
     def __init__(self, client: Any, address: str, machines: Mapping[str, Machine]) -> None:
         self._client = client
@@ -120,6 +126,7 @@ class DaskCluster:
         self._pack_input = cache(pack_input)  # every task gets the files as they were for the first one
         self._projects: dict[object, tuple[Sequence[Path], bytes]] = {}
         self._project_lock = Lock()
+        self._journals = JournalReceiver(client)
 
     def check_backend(self, backend: type[Backend], subject: str) -> None:
         """Raises BadInput or CannotRun if no worker supports `backend`. The message starts with `subject`."""
@@ -144,7 +151,7 @@ class DaskCluster:
         if project:
             inputs["compose"] = project
         request = Request(task, source_fingerprint(), inputs)
-        with keeping_journal(self._client, request.journal_topic, getattr(task, "journal", None)):
+        with self._journals.keeping(request.id, getattr(task, "journal", None)):
             response = self._send(function, request)
         if response.run_directory is not None:
             with suppress(StoreError):  # the result still counts, and the caller reports the missing directory
@@ -217,10 +224,10 @@ class DaskCluster:
         future.add_done_callback(lambda _: done.set())
         while not done.wait(POLL_INTERVAL_S):
             if IS_CANCELLED.get()():
-                future.cancel()
+                _cancel(future)
                 raise CancelledError
             if self._is_offline(host):
-                future.cancel()
+                _cancel(future)
                 return False
         return True
 

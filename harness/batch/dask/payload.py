@@ -49,7 +49,7 @@ class Request(Generic[T]):
     fingerprint: str
     inputs: Mapping[str, bytes]
     """The packed content of each of the `INPUT_OPTIONS` that is set, and of the "compose" project."""
-    journal_topic: str = field(default_factory=lambda: f"raftstorm-journal-{token_hex(8)}")
+    id: str = field(default_factory=lambda: token_hex(8))
 
     def unpack(self, folder: Path, cache: Path) -> T:
         """Unpacks the input files into `folder` and returns the task with its paths rewritten to point there."""

@@ -75,7 +75,7 @@ def execute(function: Callable[[T], R], request: Request[T]) -> Response[R]:
         if isinstance(function, ClusterCall):
             dask_task = worker.state.tasks[worker.get_current_task()]
             call = replace(function, mailbox=Mailbox(Path(folder), "task"))
-            sender = JournalSender(worker, request.journal_topic, getattr(task, "journal", None))
+            sender = JournalSender(worker, request.id, getattr(task, "journal", None))
             result = _run_cluster_task(workers, call, task, sender, lambda: dask_task.state == "cancelled")
         else:
             result = workers.submit(function, task).result()

@@ -71,7 +71,7 @@ class RealStrategy:
         should_stop: Callable[[], bool],
         tick: Callable[[], object],
     ) -> Iterator[tuple[ClusterTask, FinishedRun]]:
-        """Runs a run for each pair of a run number and a seed, until `should_stop` returns True or the time is up."""
+        """Executes a task for each pair of a run number and a seed, until `should_stop` or the end of its time."""
         runs, self._runner = iter(runs), runner
         while True:
             for task, outcome in runner.run(self._tasks(runs, should_stop), tick):

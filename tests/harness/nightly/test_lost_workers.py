@@ -13,6 +13,7 @@ from raftstorm.results.bugs.finished_run import RUN_LINES, FinishedRun, Outcome
 from raftstorm.results.nightly.reader import ENTRY_LINES, read_entries
 from tests.command import command_output
 from tests.harness.search.real import fake_sets
+from tests.results.bugs.findings import finding_of
 
 pytestmark = pytest.mark.virtual_time
 LATEST = Path("results/nights/latest")
@@ -70,6 +71,18 @@ def test_the_next_night_continues_a_search_that_did_not_end(monkeypatch, ending)
     assert [len(read_entries(path, RUN_LINES)) for path in LATEST.glob("search-*.jsonl")] == [2]
     assert (LATEST / entry.search_page).exists()
     assert not [*LATEST.glob("runs/*-search")]
+
+
+def test_a_search_that_did_not_end_says_what_it_had_found(monkeypatch):
+    def search(space, store, *_, **__):
+        lost = finding_of("set: set-full", "lost", "7 is gone")
+        with store.journal as journal:
+            journal.append(FinishedRun(seed=1, outcome=Outcome.INVALID, failures=(lost,)))
+        raise Killed
+
+    monkeypatch.setattr(run_search, "run_search", search)
+    [entry] = night('explore = "1m"')
+    assert entry.reason.endswith("Until then, it had found: lost")
 
 
 @pytest.mark.parametrize("ending", [KeyboardInterrupt, Killed], ids=["timed out", "killed"])

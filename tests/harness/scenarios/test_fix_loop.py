@@ -12,7 +12,6 @@ import pytest
 from benchmarks.raft_invariants.textbook import Raft
 from raftstorm.checkers.raft.polled_invariants import PolledInvariants
 from raftstorm.checkers.raft.scenario_log import Ending, Play
-from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.batch.series import Series
 from raftstorm.harness.cli import shrink
 from raftstorm.harness.errors import CannotRun
@@ -113,7 +112,7 @@ def test_a_search_plays_every_scenario_first_and_then_gives_them_their_share():
         task = plan_scenario_run(space, number, number, finished, [], Budget())
         names = task.choices["scenario"] if task else ()
         plays = [Play(name, Ending.VIOLATED if name == "figure-8" else Ending.PASSED) for name in names]
-        run = {"number": number, "seed": number, "verdict": Verdict.VALID, "wall_s": 30.0}
+        run = {"number": number, "seed": number, "outcome": Outcome.VALID, "seconds": 30.0}
         finished.append(FinishedRun(**run, choices=task.choices if task else {}, scenarios=tuple(plays)))
     assert [play.name for run in finished[:first_pass] for play in run.scenarios] == [*SCENARIOS]
     assert not finished[first_pass].scenarios
@@ -244,7 +243,7 @@ def test_a_failure_after_a_scenario_that_was_not_reached_has_a_reproducer_that_t
 def test_a_scenario_that_a_search_has_no_time_to_measure_is_measured_when_it_resumes(monkeypatch):
     with monkeypatch.context() as patch:
         patch.setattr(reduction, "MAX_REDUCTION_S", 3)
-        patch.setattr(reduction, "TRIAL_S", 1)
+        patch.setattr(reduction, "ATTEMPT_S", 1)
         command_output("explore", *CLUSTER, "--scenario=figure-8", "--param=mistake=commit-old-terms")
     [search] = {path.parent for path in Path("results/explore").glob("2*/report.html")}
     out = command_output("explore", "--resume", search, *SYSTEM, "--minutes=0.1")[1]

@@ -6,8 +6,10 @@ import pytest
 
 from raftstorm.harness.run.finished_run import finished_run
 from raftstorm.results.analysis.same_failure import failure_groups, observations_in
+from raftstorm.results.bugs.fingerprint import Fingerprint
 from raftstorm.results.bugs.finished_run import RUN_LINES
 from raftstorm.results.storage.run_info import RunInfo
+from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import decode_verdict
 from tests.harness.search.generated_searches import PATTERNS, _anomaly, verdict_of
 from tests.harness.search.test_bugs import AFTER, SYMPTOMS
@@ -21,3 +23,9 @@ def test_it_has_each_anomaly_and_the_titles_of_its_summary(seed):
     run = RUN_LINES.decode(RUN_LINES.encode(finished_run(verdict, system="it")), "it")
     assert {*run.observations} == {*observations_in(verdict)}
     assert [group.title for group in run.groups] == [group.title for group in failure_groups(RunInfo(), verdict)]
+
+
+def test_a_run_that_could_not_be_stored_keeps_its_failures_and_enters_no_rate(tmp_path):
+    verdict = verdict_of([_anomaly(Random(0), ["lost"], ["power"], has_forms=False)], ()) | {"not_kept": "full"}
+    run = finished_run(decode_verdict(verdict), RunFolder(tmp_path))
+    assert (run.failures[0].failure.kind, run.fingerprint) == ("lost", Fingerprint())

@@ -9,12 +9,13 @@ from xml.etree import ElementTree
 
 import pytest
 
-from raftstorm.results.analysis.failure_signature import ObservedFailure
-from raftstorm.results.analysis.same_failure import failure_groups, flatten_groups, texts_by_failure
+from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, ObservedFailure
+from raftstorm.results.analysis.same_failure import failure_groups, flatten_groups, merge_groups, texts_by_failure
 from raftstorm.results.bugs.finished_run import Outcome
 from raftstorm.results.nightly.journal_entry import CellRun, Revision
 from raftstorm.results.nightly.outputs import write_outputs
 from raftstorm.results.nightly.reader import JOURNAL
+from raftstorm.results.nightly.reproductions import expected_groups
 from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.stored_verdict import decode_verdict
 from tests.results.nightly.fake_results import commit, encode_entry
@@ -127,3 +128,18 @@ def test_ungrouped_results_of_earlier_releases_still_match(verdict: dict[str, An
     write_outputs(current, [earlier], [])
     content = json.loads((current / "night.json").read_text())
     assert ({failure["word"] for failure in content["found"]}, content["missing"]) == ({"KNOWN"}, [])
+
+
+@pytest.mark.parametrize(
+    ("other", "is_expected"),
+    [
+        (("counter", "bounds", "counter-too-high"), True),
+        (("counter", "linearizable", "counter-too-low"), True),
+        (("counter", "bounds", "counter-too-low"), False),
+    ],
+)
+@pytest.mark.parametrize("order", [1, -1])
+def test_a_pattern_does_not_cover_another_name_of_its_symptom(other, is_expected, order):
+    failures = [Failure("it", "counter", "bounds", "counter-too-high"), Failure("it", *other)][::order]
+    [group] = merge_groups(FailureGroup((ObservedFailure(each),)) for each in failures)
+    assert bool(expected_groups([group], ["counter: counter too high"])) == is_expected

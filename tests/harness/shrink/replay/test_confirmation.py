@@ -82,6 +82,7 @@ RARER = [replace(each, fingerprint=PARTLY_FIXED) for each in (PASS, FAIL)]
         ((5, 5), [replace(PASS, conditions=Conditions(unknown="no reads"))] * 9, [], "inconclusive (no reads)", 0),
         ((5, 5), [replace(PASS, failures=[EXPECTED]), *[PASS] * 9], [], "power failure (expected)", 0),
         ((5, 5), [replace(PASS, conditions=Conditions(unknown="no reads")), PASS, PASS], [], "Not every run counts", 2),
+        ((5, 5), [replace(TERM_FELL, promises={}), PASS, PASS], [], "Not every run counts", 2),
         ((5, 5), [TERM_FELL, PASS, PASS] * 2, [], "Not every run counts", 2),
         (
             (5, 5),
