@@ -103,7 +103,7 @@ def durability(checked: CheckedRun) -> PromiseWitness | str:
         return "no final restart"
     results = [each for name in checked.workloads for each in checked.results_for(promises.own_promise(name))]
     if any(each.verdict is not Verdict.VALID for each in results) or any(_other_violations(results)):
-        return "a workload did not pass"
+        return "it needs every workload to pass"
     if unclear := [each.details[UNCLEAR] for each in results if each.details.get(UNCLEAR)]:
         return f"{unclear[0]}, but that need not be a loss"
     last_writes: dict[Key, Operation] = {}
@@ -295,7 +295,7 @@ def _polled_invariants(result: Result, *, has_class: bool) -> PromiseWitness | s
         f"{join_and([invariant_title(rule).lower() for rule in checked])} held in {plural(result.operations, 'poll')}"
     )
     advice = f", more with {join_and(missing)}" if missing and has_class else ""
-    caveat = f"{len(checked)} of {len(checked) + len(result.details['unchecked'])} checked{advice}"
+    caveat = f"{len(checked)} of {len(checked) + len(result.details['unchecked'])} rules checked{advice}"
     caveat = caveat if result.details["unchecked"] else ""
     return PromiseWitness(text, count=result.operations, caveat=caveat, invariants=[*checked])
 

@@ -27,6 +27,7 @@ from raftstorm.harness.options.loading import normalize, override, read_experime
 from raftstorm.harness.options.plan import Plan
 from raftstorm.harness.run.planning import plan_with
 from raftstorm.harness.run.record import RunRecord
+from raftstorm.harness.schedules import Script
 from raftstorm.harness.shrink.replay.baselines import distinct_failures, stored_baseline
 from raftstorm.harness.shrink.replay.comparison import Comparison, compare_replays, with_answers, with_search
 from raftstorm.harness.shrink.replay.confirmation import MAX_RUNS
@@ -90,7 +91,9 @@ def run(experiment: str | None, jobs: int | None, verbose: bool, as_json: bool, 
     if plan.experiment.scenario and is_single and not plan.backend.simulated:
         session.write_reproducers()
     comparison = compare_replays(str(experiment), RunInfo(), {}, verdicts) if baseline else None
-    session.finish(comparison, command_again("run", str(experiment), given) if baseline else "")
+    session.finish(
+        comparison, command_again("run", str(experiment), given) if baseline else "", is_reproducer=bool(baseline)
+    )
 
 
 def command_again(verb: str, source: Path | str, given: Mapping[str, Any]) -> str:
@@ -276,7 +279,7 @@ class RunSession:
         text = summary(decode_verdict(verdict), report, verbose=self._verbose)
         self._echo(f"\n{text}" if self._runs.is_series or "scenarios" in verdict else text)
 
-    def finish(self, comparison: Comparison | None, command: str) -> None:
+    def finish(self, comparison: Comparison | None, command: str, *, is_reproducer: bool = False) -> None:
         """Prints the answers and the JSON object, and exits. `command` continues the series."""
         runs = self._runs
         combined = runs.combined()
@@ -285,7 +288,8 @@ class RunSession:
         if comparison:
             if tried := runs.confirmation:
                 verdicts = [record.content for record in runs.records]
-                comparison = with_answers(comparison, tried.baselines, verdicts, tried.attempts, tried.earlier)
+                script = (runs.plan.script or Script()) if is_reproducer else None
+                comparison = with_answers(comparison, tried.baselines, verdicts, tried.attempts, tried.earlier, script)
             if runs.search:
                 comparison = with_search(comparison, runs.search)
             self._echo("\n".join(["", *comparison.lines(command)]))

@@ -22,35 +22,13 @@ from typing import Final
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import make_folder
 
-FORMAT: Final = 17
+FORMAT: Final = 18
 """Increment this whenever SCHEMA or the data extracted by entry.py changes."""
 BUSY_TIMEOUT_S: Final = 60.0
 _DAMAGE: Final = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
 TRIGRAM_TABLE: Final = "CREATE VIRTUAL TABLE {} USING fts5 (text, tokenize = 'trigram')"
 PLAIN_TABLE: Final = "CREATE TABLE {} (id INTEGER PRIMARY KEY, text TEXT)"
-SCHEMA: Final = """
-BEGIN;
-CREATE TABLE runs (
-    id INTEGER PRIMARY KEY,
-    changed_ns INTEGER NOT NULL,
-    entry TEXT NOT NULL,
-    name TEXT NOT NULL UNIQUE,
-    created TEXT, verdict TEXT, system TEXT, workloads TEXT, backend TEXT, seed INTEGER, commit_id TEXT, cause TEXT,
-    routine TEXT
-);
-CREATE INDEX runs_by_time ON runs (created, seed, name);
-CREATE TABLE failures (
-    id INTEGER PRIMARY KEY,
-    run INTEGER NOT NULL,
-    kind TEXT NOT NULL,
-    rule TEXT NOT NULL
-);
-CREATE INDEX failures_by_run ON failures (run);
-{anomaly_text};
-{run_text};
-COMMIT;
-"""
-"""`anomaly_text` and `run_text` hold lowercase search text, under the row ids of `failures` and `runs`."""
+SCHEMA: Final = Path(__file__).with_name("schema.sql")
 
 
 @cache
@@ -114,7 +92,9 @@ class Database:
         self._truncate()
         with self._translate_errors():
             table = TRIGRAM_TABLE if supports_trigrams() else PLAIN_TABLE
-            schema = SCHEMA.format(anomaly_text=table.format("anomaly_text"), run_text=table.format("run_text"))
+            schema = SCHEMA.read_text().format(
+                anomaly_text=table.format("anomaly_text"), run_text=table.format("run_text")
+            )
             self._connection.executescript(schema)
             yield self._connection
             self._connection.execute(f"PRAGMA user_version = {FORMAT}")

@@ -4,20 +4,12 @@ from __future__ import annotations
 
 from base64 import b64encode
 from hashlib import sha256
+from pathlib import Path
 from typing import Final
 
 from markupsafe import Markup
 
-# The button stays hidden where scripts cannot run. The clipboard API would need HTTPS, which `serve` may lack.
-_SCRIPT: Final = """{
-  const box = document.currentScript.parentElement, button = box.querySelector("button");
-  button.hidden = false;
-  button.onclick = () => {
-    box.open = true;
-    getSelection().selectAllChildren(box.querySelector("pre"));
-    if (document.execCommand("copy")) button.textContent = "Copied";
-  };
-}"""
+_SCRIPT: Final = Path(__file__).with_suffix(".js").read_text()
 SCRIPT_POLICY: Final = f"script-src 'sha256-{b64encode(sha256(_SCRIPT.encode()).digest()).decode()}'"
 """What a page's content security policy must have for the button to work."""
 _HTML: Final = Markup(

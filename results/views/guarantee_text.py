@@ -60,7 +60,7 @@ def _result(mode: Mode, explains: bool) -> str:
     if not explains:
         return level
     if mode.stronger_level:
-        meaning += f"; even {mode.stronger_level}"
+        meaning += f"; also {mode.stronger_level} in this run"
     if mode.stale:
         meaning += f"; {mode.stale:,} stale, by up to {time_text(mode.milliseconds.get('max', 0))}"
     return f"{level} ({meaning})"

@@ -175,6 +175,16 @@ def write_unreduced(folder: RunFolder, recording: Recording, observation: Observ
     return path
 
 
+def write_for_other_failure(folder: RunFolder, script: Script, observation: ObservedFailure, rate: Rate) -> Path:
+    """Writes the test of a reproducer's run again, for another failure that its runs have shown at this `rate`."""
+    experiment = parse_options(folder.info())
+    schedule = Schedule(script, experiment.time_limit, bool(experiment.final_restart), scenarios=experiment.scenario)
+    baseline = msgspec.structs.replace(baseline_of(observation, folder), rate=rate)
+    head = [f"Reproduces: {observation.description}. It {rate.of_schedule}."]
+    _write_reproducer(folder.path / REPRODUCER, head, experiment, schedule, baseline)
+    return folder.path / REPRODUCER
+
+
 def _write_reproducer(
     path: Path, head: Sequence[str], experiment: Experiment, schedule: Schedule, baseline: Baseline
 ) -> None:

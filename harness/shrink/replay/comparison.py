@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
@@ -12,6 +13,8 @@ import msgspec
 from raftstorm.checkers.errors import HistoryError
 from raftstorm.checkers.events import NEMESIS
 from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.schedules import Script
+from raftstorm.harness.shrink.real.attempt import write_for_other_failure
 from raftstorm.harness.shrink.replay.baselines import distinct_failures
 from raftstorm.harness.shrink.replay.confirmation import answer
 from raftstorm.harness.shrink.replay.variant_search import VariantSearch
@@ -22,12 +25,13 @@ from raftstorm.results.analysis.likeness import (
     compare,
     is_same,
 )
+from raftstorm.results.analysis.rates import Rate
 from raftstorm.results.analysis.same_failure import failure_groups
 from raftstorm.results.bugs.baseline import Baseline
 from raftstorm.results.bugs.finished_run import FinishedRun
 from raftstorm.results.bugs.fixes import Answer
 from raftstorm.results.storage.errors import StoreError
-from raftstorm.results.storage.replay_command import replay_command
+from raftstorm.results.storage.replay_command import command_for, replay_command
 from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import (
@@ -51,6 +55,8 @@ class Recurrence(msgspec.Struct, omit_defaults=True):
     """Only for a recorded failure on real nodes, or one that variants of its simulation have searched for."""
     shrink_command: str = ""
     """Only for a new failure that the same test has shown on the same build, instead of the recorded ones."""
+    reproducer: str = ""
+    """If that test is a reproducer, and has shown it more than once: the same test, measured for this failure."""
 
 
 class Comparison(msgspec.Struct, kw_only=True):
@@ -88,9 +94,11 @@ class Comparison(msgspec.Struct, kw_only=True):
             yield f"The recorded run was {self.recorded_verdict or 'never checked'}: it has no failure to reproduce."
         for each in self.new_failures:
             yield f"Another failure{self._frequency(each)}: {each.failure}"
-            if each.shrink_command:
-                yield "  No change of the test or the build was detected, so the two may be one bug. To measure it:"
-                yield f"  {each.shrink_command}"
+            may_be_one = "  No change of the test or the build was detected, so the two may be one bug."
+            if each.reproducer:
+                yield f"{may_be_one} After a fix:\n  {command_for('run', Path(each.reproducer))}"
+            elif each.shrink_command:
+                yield f"{may_be_one} To measure it:\n  {each.shrink_command}"
         if self.inconclusive and self.runs > 1:
             yield f"Inconclusive runs: {self.inconclusive} of {self.runs}."
         if self.identical is not None:
@@ -144,8 +152,11 @@ def with_answers(
     verdicts: Sequence[Mapping[str, Any]],
     attempts: Sequence[FinishedRun],
     earlier: Sequence[FinishedRun],
+    reproducer: Script | None = None,
 ) -> Comparison:
-    """Judges the failures of a comparison as those of real nodes, where a run may pass by chance."""
+    """Judges the failures of a comparison as those of real nodes, where a run may pass by chance.
+
+    If the runs were those of a reproducer, `reproducer` is its script."""
 
     def recurrence(observation: ObservedFailure, repeats: Repeats, result: Answer | None = None) -> Recurrence:
         runs = sum(any(is_same(observation, seen, repeats) for seen in attempt.observations) for attempt in attempts)
@@ -161,7 +172,12 @@ def with_answers(
     is_unchanged = all(_is_repetition(each, baseline) for each in attempts for baseline in baselines)
     if baselines and is_unchanged and not reproduced:
         for observation, new in zip(others, new_failures, strict=True):
-            new.shrink_command = _shrink_command(observation, verdicts)
+            folder = _run_with(observation, verdicts)
+            new.shrink_command = replay_command(folder.path, command="shrink") if folder else ""
+            if folder and reproducer is not None and new.runs > 1:
+                with suppress(StoreError):  # no error may replace the verdict
+                    rate = Rate(new.runs, len(attempts))
+                    new.reproducer = str(write_for_other_failure(folder, reproducer, observation, rate))
     return msgspec.structs.replace(comparison, reproduced=reproduced, failures=failures, new_failures=new_failures)
 
 
@@ -170,11 +186,12 @@ def _is_repetition(attempt: FinishedRun, baseline: Baseline) -> bool:
     return (now.test, now.sources) == (then.test, then.sources) and not now.changes_since(then)
 
 
-def _shrink_command(failure: ObservedFailure, verdicts: Sequence[Mapping[str, Any]]) -> str:
+def _run_with(failure: ObservedFailure, verdicts: Sequence[Mapping[str, Any]]) -> RunFolder | None:
+    """Returns a stored run in which this is the first failure, and so the one that `shrink` keeps."""
     for verdict in verdicts:
         if not verdict.get("not_kept") and distinct_failures([decode_verdict(verdict)])[:1] == [failure]:
-            return replay_command(Path(verdict["run"]), command="shrink")
-    return ""
+            return RunFolder(Path(verdict["run"]))
+    return None
 
 
 def with_search(comparison: Comparison, search: VariantSearch) -> Comparison:

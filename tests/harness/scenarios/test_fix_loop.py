@@ -86,6 +86,24 @@ def test_repeats_that_break_another_rule_give_a_measured_reproducer(monkeypatch)
     assert answer(reproducer, "mistake=none")[0] == 0
 
 
+def test_a_reproducer_that_breaks_another_rule_gives_a_measured_one_for_that(monkeypatch):
+    def rules(invariants, rules=PolledInvariants._rules):
+        return {name: rule for name, rule in rules(invariants).items() if name != "voters-compare-logs"}
+
+    with monkeypatch.context() as patch:
+        patch.setattr(PolledInvariants, "_rules", rules)
+        arguments = "--scenario=old-log-campaigns", "--param=mistake=vote-by-length", "--seed=1", "--json"
+        [first] = json.loads(command_output("run", *CLUSTER, *arguments)[1])["reproducers"]
+    code, out, summary = command_output("run", first, "--json")
+    [other] = json.loads(out)["replay"]["new_failures"]
+    baseline = tomllib.loads(Path(other["reproducer"]).read_text())["reproduces"]
+    assert (code, "may be one bug" in summary) == (1, True)
+    assert baseline["sighting"]["failure"]["id"] == other["id"] == "voters-compare-logs"
+    assert baseline["rate"]["failed"] == other["runs"] >= 3
+    code, out = answer(other["reproducer"], "mistake=none")
+    assert (code, "Gone: " in out) == (0, True), out
+
+
 def test_a_run_writes_a_reproducer_whose_passes_count_only_with_the_witness():
     arguments = ("--scenario=two-candidates,figure-8", "--param=mistake=commit-old-terms", "--json")
     code, out, _ = command_output("run", *CLUSTER, *arguments)

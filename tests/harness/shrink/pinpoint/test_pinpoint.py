@@ -97,7 +97,7 @@ def test_inevitable_failure_has_no_step(tmp_path: Path, capsys: pytest.CaptureFi
 @pytest.mark.processes
 def test_random_failure_has_no_step(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """Two clients get the same log index if their requests overlap, which depends on a millisecond of latency."""
-    run = failing_run(tmp_path, *CALM, "--bug", "cas-at-proposal", "--nemesis", "none", "--seed", "1")
+    run = failing_run(tmp_path, *CALM, "--rate", "4", "--bug", "cas-at-proposal", "--nemesis", "none", "--seed", "1")
     curve = pinpointed(capsys, run, "--tries", "10", "--jobs", "1")
     assert curve.step is None
     assert curve.answer.startswith("No decisive moment: ")
