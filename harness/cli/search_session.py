@@ -332,7 +332,7 @@ class SimulatedSession(Session):
         return [
             f"{totals.virtual_s / 3600:.2f} virtual hours",
             plural(len(totals.states), "distinct cluster state"),
-            f"{len(FOCUSES.keys() & totals.windows)} of {len(FOCUSES)} timed faults tried (such as a crash in an election)",
+            f"{len(FOCUSES.keys() & totals.windows)} of {len(FOCUSES)} timed faults (such as a crash in an election)",
             plural(totals.faults.total(), "fault") + (f" ({kinds})" if kinds else ""),
         ]
 
