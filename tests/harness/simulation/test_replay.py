@@ -38,14 +38,16 @@ class EffectiveFault(NamedTuple):
 
 
 def effective_faults(name: str) -> list[EffectiveFault]:
-    """Returns the faults that took effect, in order."""
+    """Returns the faults that took effect, in the order of their requests. Another may overtake a delayed one."""
     folder = find(RESULTS, name)
     main_phase = next(phase for phase in folder.run()["phases"] if phase["name"] == "main")
     begun: dict[str, Event] = {}
     ended: dict[str, int] = {}
+    requested: dict[str, int] = {}
     for event in folder.history().events:
         if event.process != NEMESIS or event.fault is None:
             continue
+        requested.setdefault(event.fault, event.index)
         action = event.value["action"]
         if action == "begin" and event.type is EventType.OK:
             begun[event.fault] = event
@@ -54,7 +56,7 @@ def effective_faults(name: str) -> list[EffectiveFault]:
     began = main_phase["begin"]
     return [
         EffectiveFault(event.f, tuple(event.value["targets"]), details(event), event.time - began, ended[fault] - began)
-        for fault, event in begun.items()
+        for fault, event in sorted(begun.items(), key=lambda item: requested[item[0]])
     ]
 
 
