@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 from urllib.parse import urlencode
 
 import msgspec
@@ -16,7 +16,7 @@ from starlette.responses import HTMLResponse, Response
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.search.bug_entries import BugEntry, bug_entries
 from raftstorm.harness.search.search_store import list_searches, open_search
-from raftstorm.harness.serve.night_grid import grids, summary_of
+from raftstorm.harness.serve.night_grid import Summary, grids, summary_of
 from raftstorm.harness.serve.rendering import render
 from raftstorm.harness.serve.run_list import rows
 from raftstorm.harness.serve.run_store import NotFound, RunStore, read_file
@@ -24,6 +24,7 @@ from raftstorm.results.analysis.failure_signature import BugKey, Failure
 from raftstorm.results.analysis.likeness import (
     is_same,
 )
+from raftstorm.results.analysis.rates import Rate
 from raftstorm.results.bugs.bug_list import rank
 from raftstorm.results.index import Filters
 from raftstorm.results.index.bugs import BugHistory, bug_histories, find_bug
@@ -63,6 +64,12 @@ class SearchedBug:
         return failure.key == msgspec.structs.replace(self.entry.group.primary, system=self.system).key
 
 
+class LaterState(NamedTuple):
+    label: str
+    night: NightlyResult
+    evidence: str = ""
+
+
 def failure_list(request: Request) -> Response:
     """Lists each bug once, and if searches have found it, in their row."""
     store: RunStore = request.app.state.store
@@ -81,8 +88,6 @@ def failure_list(request: Request) -> Response:
             same_bugs[0].elsewhere.append(history)
         else:
             other_bugs.append(history)
-    gone = [(each.failure, night) for night, summary in summaries for each in summary.missing if not each.more]
-    untested = [(each.failure, night) for night, summary in summaries for each in summary.untested]
     return render(
         request,
         "failures.html.j2",
@@ -92,8 +97,7 @@ def failure_list(request: Request) -> Response:
         bugs=other_bugs,
         address=_address,
         system_names=_system_names(store, nightly),
-        gone_in=partial(_said_in, gone),
-        untested_in=partial(_said_in, untested),
+        state_of=partial(_later_state, summaries),
         errors=errors,
         catching_up=catching_up,
     )
@@ -105,10 +109,19 @@ def _address(bug: BugHistory) -> str:
     return urlencode({**fields, "kept_forms": bug.group.kept_forms}, doseq=True)
 
 
-def _said_in(statements: Sequence[tuple[Failure, NightlyResult]], bug: BugHistory) -> NightlyResult | None:
-    """Returns the night that has called a failure gone or untested, unless it has occurred since."""
-    nights = (night for failure, night in statements if is_same(failure, bug.group.primary))
-    return next((night for night in nights if night.began >= bug.last_seen), None)
+def _later_state(summaries: Sequence[tuple[NightlyResult, Summary]], bug: BugHistory) -> LaterState | None:
+    """Returns what a night has said of a bug since it last occurred. That it is gone comes first."""
+    later = [(night, summary) for night, summary in summaries if night.began >= bug.last_seen]
+    primary = bug.group.primary
+    for night, summary in later:
+        for each in summary.missing:
+            if not each.more and is_same(each.failure, primary):
+                rates = f"it occurred in {Rate(each.seen, each.of)} before, and in {Rate(0, each.clean)} since"
+                return LaterState("Gone", night, rates)
+    for night, summary in later:
+        if any(is_same(each.failure, primary) for each in summary.untested):
+            return LaterState("No longer tested", night)
+    return None
 
 
 def _searched_bugs(store: RunStore, report: Callable[[str], object]) -> list[SearchedBug]:
@@ -133,8 +146,9 @@ def failure_page(request: Request) -> Response:
     fields["forms"] = tuple(request.query_params.getlist("forms"))
     catching_up = not store.refresh()
     nightly = store.nightly_results()
+    summaries = [(night, summary_of(night)) for night in nightly]
     with store.index() as index:
-        histories = bug_histories(index, nightly, (each for night in nightly for each in summary_of(night).found))
+        histories = bug_histories(index, nightly, (each for _, summary in summaries for each in summary.found))
     bug = find_bug(histories, Failure(**fields), request.query_params.getlist("kept_forms"))
     if bug is None:
         raise NotFound("No run has shown this failure.")
@@ -147,6 +161,7 @@ def failure_page(request: Request) -> Response:
         "failure.html.j2",
         bug=bug,
         latest=latest,
+        state=_later_state(summaries, bug),
         report=next(iter(stored), None),
         command=latest.command if latest else _replay_command(store, stored),
         of_nights=[*dict.fromkeys(name for name in stored if name not in entries)],

@@ -43,7 +43,7 @@ from raftstorm.results.storage.stored_verdict import (
     Served,
     StoredVerdict,
 )
-from raftstorm.results.storage.untrusted_values import mapping, plain
+from raftstorm.results.storage.untrusted_values import mapping, plain, whole
 from raftstorm.results.views import availability_text, checklist, extent
 from raftstorm.results.views.bare_verdict import bare_lines
 from raftstorm.results.views.contained import contained_value
@@ -54,6 +54,8 @@ from raftstorm.results.views.headline import Headline, headlines
 from raftstorm.results.views.isolation_text import isolation_lines
 from raftstorm.results.views.summary_tables import tables
 
+MANY_FAILURES: Final = 20
+"""After this many failures of an operation, and no success, a longer run is unlikely to help."""
 MAX_LINES: Final = 24
 MAX_VALID_LINES: Final = 12
 MAX_LIST_LINES: Final = 30
@@ -418,5 +420,15 @@ def _next_step(verdict: StoredVerdict) -> str:
         return "one run can miss a bug. `raftstorm explore` tries many different ones."
     undecided = {each.checker.rpartition(": ")[2] for each in verdict.checkers if each.verdict == Verdict.UNKNOWN}
     if undecided and undecided <= {Statistics.name, FaultCoverage.name} and not verdict.scenarios:
+        if name := _always_failing_operation(verdict):
+            return f"every {plain(name, 60)} failed. Check that the server and the client support that operation."
         return "if the run was too short for its operations and faults, raise --time-limit."
     return ""
+
+
+def _always_failing_operation(verdict: StoredVerdict) -> str:
+    """Returns an operation that was tried often and never succeeded, while others did."""
+    counts = [item for each in verdict.checkers for item in mapping(each.details.get("by_f")).items()]
+    working = {name for name, outcomes in counts if mapping(outcomes).get("ok")}
+    often = [name for name, outcomes in counts if (whole(mapping(outcomes).get("fail")) or 0) >= MANY_FAILURES]
+    return next((name for name in often if name not in working), "") if working else ""

@@ -29,6 +29,8 @@ STALE, LOST, CRASH = SYMPTOMS["stale"], SYMPTOMS["lost"], SYMPTOMS["crash"]
 STALE_TWICE = [STALE, STALE | {"checker": "register: read-consistency"}]
 UNACKNOWLEDGED = LOST | {"details": {"unacknowledged": True}}
 
+HELD = {"name": "it", "outcome": "held"}
+
 CASES = {
     "a server stays down in some runs": ([[UP_AGAIN], [DOWN], [DOWN], [UP_AGAIN]], {"crash: bad header": 4}),
     "two crashes": ([[CRASH], [DOWN], [], [CRASH]], {"crash: nil map": 2, "crash: bad header": 1}),
@@ -47,7 +49,13 @@ def verdict_with(symptoms):
     def anomaly(symptom):
         details = {"after": [*AFTER["power"]], "site": symptom.get("site"), "node": "n1"} | symptom.get("details", {})
         operations = [] if "site" in symptom else [1, 2]
-        return {**symptom, "text": f"a {symptom['kind']}", "operations": operations, "details": details}
+        return {
+            **symptom,
+            "text": f"a {symptom['kind']}",
+            "operations": operations,
+            "details": details,
+            "promise": "it",
+        }
 
     return verdict_of([*map(anomaly, symptoms)], ()) | {"tested": []}
 
@@ -84,15 +92,34 @@ def test_runs_by_hand(case):
     assert +titles == bugs
 
 
-def test_a_night(case):
-    verdicts, bugs = case
-    night, entries = Path("results/nights/one"), []
+def store_night(name, verdicts, commit, ended):
+    night, entries = Path("results/nights", name), []
     for number, verdict in enumerate(verdicts):
         experiment = Experiment(seed=number, results=str(night / "runs"), name=f"c-{number}", cluster="docker")
-        run = PlannedRun("c", number, experiment, tested=Revision(system="it", commit="a" * 40, subject="Add <it>"))
+        run = PlannedRun(
+            "c", number, experiment, tested=Revision(system="it", commit=commit * 40, clean=True, subject="Add <it>")
+        )
         store_run(run.folder, verdict)
-        entries.append(replace(stored_entry(run, decode_verdict(verdict)), run=run.relative_folder))
+        entries.append(replace(stored_entry(run, decode_verdict(verdict)), run=run.relative_folder, ended=ended))
     (night / JOURNAL).write_bytes(b"".join(map(ENTRY_LINES.encode, entries)))
+    return night
+
+
+def test_a_fix_is_on_every_page(case):
+    verdicts, bugs = case
+    broken = store_night("one", verdicts, "a", "2027-01-01T03:00:00Z")
+    write_outputs(broken, [], [])
+    passed = verdict_with([]) | {"faults": [{"kind": "power", "effective": 1}], "promises": [HELD]}
+    terminal = write_outputs(store_night("two", [passed] * 40, "b", "2027-01-02T03:00:00Z"), [broken], [])
+    assert len(re.findall("^GONE ", terminal, re.MULTILINE)) == len(bugs)
+    pages = pages_of(Path("results"), ("/failures/",))
+    assert pages.pop("/failures/").text.count("<b>Gone</b>") == len(bugs)
+    assert [page.text.count("<b>Gone</b>") for page in pages.values()] == [1] * min(2, len(bugs))
+
+
+def test_a_night(case):
+    verdicts, bugs = case
+    night = store_night("one", verdicts, "a", "2027-01-01T03:00:00Z")
     terminal = write_outputs(night, [], [])
     pages = pages_of(Path("results"), ("/failures/", "/nights/"))
     assert sorted(rows_on_failures_page(pages["/failures/"])) == with_counts(bugs, verdicts)

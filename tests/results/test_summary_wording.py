@@ -9,6 +9,7 @@ from raftstorm.checkers.raft.scenario_log import Ending, Lack, Play
 from raftstorm.checkers.verdict import Gap
 from raftstorm.harness.scenarios.catalog import SCENARIOS
 from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.stored_verdict import CheckerResult
 from raftstorm.results.views.summary import summary
 from tests.golden import assert_golden
 from tests.released.archives import RELEASES
@@ -85,3 +86,10 @@ def test_a_list_with_a_violation_still_says_what_may_explain_it_and_what_was_not
 def test_a_note_on_what_was_left_out_is_never_dropped():
     text = summarize("local", remark="former got no faults: it had exited. " * 9)
     assert " ".join(text.split()).count("former got no faults") == 9
+
+
+@pytest.mark.parametrize(("failed", "advice"), [(2, "raise --time-limit"), (300, "every mcas failed")])
+def test_a_longer_run_is_advised_only_if_it_may_help(failed, advice):
+    details = {"by_f": {"mcas": {"ok": 0, "fail": failed}, "read": {"ok": 700, "fail": 40}}}
+    statistics = CheckerResult("mcas: statistics", "unknown", reason="too few", details=details)
+    assert advice in summarize("valid", verdict="unknown", checkers=[statistics]).splitlines()[-1]
