@@ -102,8 +102,8 @@ def test_an_upgrade_to_a_wrapper_that_replaces_itself_counts(tmp_path):
     write_version(tmp_path / "real")
     (tmp_path / "v2").write_text(f'#!/bin/sh\nexec {sys.executable} {tmp_path}/real "$@"\n')
     code, out = random_upgrade(tmp_path, run_extended)
-    assert code == 0
-    assert "The upgrade from v1 to v2 reached n" in out
+    assert (code, "upgrade)" in out) == (0, True)
+    assert "The upgrade from v1 to v2 reached n" in (tmp_path / "results/runs" / RUN_NAME / "report.html").read_text()
 
 
 @pytest.mark.slow

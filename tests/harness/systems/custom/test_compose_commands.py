@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import html
 import json
+import re
 import shlex
 from pathlib import Path
 
@@ -40,8 +42,8 @@ def test_a_pytest_run_can_be_replayed_with_the_printed_command(project: Path) ->
     )
     code, out, err = finish(start(project, program="import pytest; raise SystemExit(pytest.main())"))
     assert (code, "1 passed" in out) == (0, True), out + err
-    summary = run(project, "check", "results/runs/latest")[1]
-    _, *replay = shlex.split(summary.partition("Replay:")[2].splitlines()[0])
+    report = (project / "results/runs/latest/report.html").read_text()
+    _, *replay = shlex.split(html.unescape(re.findall('<code id="command">(.*?)</code>', report)[0]))
     code, out, err = run(project, *replay)
     assert code == 0, out + err
     [fault] = json.loads((project / "results/runs/latest/verdict.json").read_text())["faults"]
