@@ -113,6 +113,9 @@ def _interval(
     if not operations and (until_ns := whole(anomaly.details.get("until"))):
         is_stall = anomaly.kind == NO_PROGRESS  # its interval begins with its scenario
         return or_earlier(in_interval(time_ns or 0, until_ns, nodes, evidence, latest_first=is_stall), evidence)
+    if anomaly.kind == "diverged" and len(operations) == 1 and operations[0].f not in OBSERVING:
+        # The replicas were compared outside the history, so one can have lost this write at any later time.
+        return or_earlier(in_interval(operations[0].invoke.time, evidence.end_ns, nodes, evidence), evidence)
     if operations and has_diverged and not find_miss(anomaly.kind, operations, evidence):
         time_ns = _last(operations).done_ns
     elif operations:

@@ -170,3 +170,11 @@ def test_a_member_that_has_diverged_may_have_done_so_at_any_earlier_fault(others
     verdict = with_causes(msgspec.to_builtins({"verdict": "invalid", "anomalies": anomalies}), evidence)
     assert with_circumstances(verdict, evidence)["anomalies"][0]["details"]["candidates"] == candidates
     assert ("2 faults may be related" in decode_verdict(verdict).causes[0].text) == bool(others)
+
+
+def test_a_replica_can_have_lost_the_last_write_at_any_later_fault():
+    faults = hit("pause", 1000, 2000, "n1"), hit("kill", 7000, 9000, "n2")
+    evidence = run(*faults, op(5000, "write", 3))
+    anomalies = [anomaly("diverged", evidence.operations)]
+    verdict = with_causes(msgspec.to_builtins({"verdict": "invalid", "anomalies": anomalies}), evidence)
+    assert with_circumstances(verdict, evidence)["anomalies"][0]["details"]["candidates"] == ["kill@7000"]
