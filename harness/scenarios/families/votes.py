@@ -37,7 +37,7 @@ async def _catch_campaign(stage: Stage, group: list[str], one_way: list[tuple[st
     await stage.undo(delay)
     await stage.refresh(asking.node)
     if not stage[asking.node].campaigns or any(stage[voter].term > term for voter in voters):
-        raise LostRace(f"{names(voters)} were in term {asking.term} before they could be paused")
+        raise LostRace(f"{names(voters)} reached term {asking.term} before the pause")
     stage.say(f"{asking.node} campaigns in term {asking.term}")
     return asking, pause
 
@@ -115,6 +115,8 @@ async def late_vote(stage: Stage, is_awake: bool) -> Witness:
     await stage.undo(*absent_pauses)
     await stage.look()
 
+    if rivals := [vote.node for vote in votes if vote.vote == vote.node]:
+        raise LostRace(f"{names(rivals)} campaigned too, instead of voting for {candidate}")
     if later.role != first.role or any(vote.term <= paused_term or vote.vote != first.vote for vote in votes):
         raise NotReached(f"{names(voters)} did not grant the late request while {candidate} was a candidate")
     are_old = all(vote.role == "follower" and first.term <= vote.term < later.term for vote in votes)
