@@ -27,7 +27,8 @@ from tests.harness.scenarios.virtual_textbook import Textbook
 from tests.sampling import slow_after
 
 pytestmark = pytest.mark.usefixtures("textbook")
-NOT_REACHED = {("leader-stores-own-removal", "on-apply")}
+NOT_REACHED = {("leader-stores-own-removal", "on-apply"), ("leader-leaves-last-voter", "on-apply")}
+"""With `on-apply`, a removal takes effect only when it is committed, and the removed leader steps down then."""
 
 
 @pytest.mark.parametrize("scenario", slow_after(2, [*MEMBER_CLAIMS]))
@@ -42,6 +43,8 @@ def test_a_scenario_exposes_its_mistake(scenario):
 def test_each_way_to_change_members_passes(case):
     scenario, way = case
     variations = [way, "rejoins-empty", "exits-on-removal", "first-entry"]
+    if scenario in ("leader-leaves-last-voter", "last-voter-is-read"):  # they need nodes that return with their data
+        variations.remove("rejoins-empty")
     if scenario == "removed-node-confirms-read":  # otherwise the removed nodes depose the leader before the read
         variations.append("pre-vote")
     played = play(scenario, 1, "none", (5, variations, []))

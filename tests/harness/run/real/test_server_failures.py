@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import sys
-import time
 from pathlib import Path
 
 import pytest
@@ -82,8 +81,8 @@ def test_a_replay_uses_several_jobs_and_stops_at_its_answer(tmp_path):
     _, out, err = finish(start(tmp_path, "replay", RUN_NAME, "--time-limit=6", "--json", program=two_jobs + MAIN))
     assert "It has occurred in 0 of 5 runs so far" in err
     runs = [json.loads((tmp_path / each["run"] / "run.json").read_text()) for each in json.loads(out)["runs"]]
-    second_began = time.strftime("%Y%m%dT%H%M%S", time.gmtime(runs[1]["wall_base_ns"] / 1e9))
-    assert runs[2]["name"].partition("-")[0] <= second_began
+    apart_s = abs(runs[2]["wall_base_ns"] - runs[1]["wall_base_ns"]) / 1e9
+    assert apart_s < 6, "one run began only after the other's time limit"
 
 
 def test_an_exit_without_a_record_is_noticed(tmp_path):
