@@ -130,7 +130,8 @@ def _run_until_finding(source: Path, experiments: Sequence[Experiment], results:
             outcome = FinishedRun(seed=experiment.seed or 0, outcome=Outcome.INVALID, failures=(refusal,))
         if coverage and isinstance(outcome, RunWithTrace):
             coverage.add(number, task.experiment, outcome.trace)
-        results.send(msgspec.structs.replace(outcome, trace=msgspec.UNSET))
+            outcome = outcome.without_trace()
+        results.send(outcome)
         if outcome.unexpected:
             return
 

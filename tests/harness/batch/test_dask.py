@@ -16,6 +16,7 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager, suppre
 from importlib.util import find_spec
 from pathlib import Path
 from typing import NamedTuple
+from unittest.mock import Mock
 
 import pytest
 
@@ -266,7 +267,7 @@ def test_a_failure_that_a_search_found_on_workers_replays(cluster: Cluster, node
 def test_unsupported_backend(backend: str, message: str) -> None:
     from raftstorm.harness.batch.dask.executor import DaskCluster, Machine
 
-    workers = DaskCluster(None, "tcp://HOST:8786", {"one": Machine(2, {"sim", "local"})})
+    workers = DaskCluster(Mock(), "tcp://HOST:8786", {"one": Machine(2, {"sim", "local"})})
     for supported in ("sim", "local"):
         workers.check_backend(load_backend(supported), "Cell b")
     with pytest.raises(RaftstormError) as error:

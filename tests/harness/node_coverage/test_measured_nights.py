@@ -4,11 +4,10 @@ import json
 from pathlib import Path
 from xml.etree import ElementTree
 
-import msgspec
 import pytest
 
 from raftstorm.harness import node_loader
-from raftstorm.harness.batch.simulation_task import DEFAULTS, SimulationTask, run_simulation
+from raftstorm.harness.batch.simulation_task import DEFAULTS, RunWithTrace, SimulationTask, run_simulation
 from raftstorm.harness.run.planning import build_experiment
 from raftstorm.results.analysis.change_coverage import Base, ChangeCoverage, ChangedLine, Execution, combine
 from raftstorm.results.analysis.same_failure import failure_groups
@@ -99,7 +98,7 @@ def test_tracing_does_not_alter_a_simulation():
     with node_loader.use_node_source(experiment):
         plain, traced = (run_simulation(SimulationTask(experiment, is_traced=each)) for each in (False, True))
     assert plain.digest == traced.digest != ""
-    assert plain.trace is msgspec.UNSET
+    assert not isinstance(plain, RunWithTrace)
     assert traced.trace.checked_arcs["replica/requests.py"] < traced.trace.arcs["replica/requests.py"]
 
 

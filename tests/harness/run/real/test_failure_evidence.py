@@ -76,10 +76,10 @@ def files_with(directory, text):
 
 
 def check_quoted_sources(directory, phrases, **options):
-    """Runs one run as the shrinker does. Only its local bug report may quote the test's files."""
+    """Performs one run as the shrinker does. Only its local bug report may quote the test's files."""
     options |= {"nemesis": "none", "time-limit": 1, "final-restart": False, "param": ["password=hunter2"]}
     assert finish(start(directory, json.dumps(options), program=TASK))[0] == 0
-    folder = RunFolder(directory / "trial")
+    folder = RunFolder(directory / "run")
     write_bug_report(folder, failure_groups(RunInfo(), folder.stored_verdict())[0].primary)
     render(folder.path)
     assert [phrase for phrase in phrases if phrase not in folder.text_of("bug-report.md")] == []
