@@ -47,7 +47,8 @@ def baselines_of(folder: RunFolder) -> list[Baseline]:
     """Returns the failure for which a run was shrunk, or else each of its failures with each class of trigger."""
     if folder.is_list:
         return _baselines_of_list(folder)
-    if stored := stored_baseline(run := folder.run(), "run.json"):
+    run = folder.run()
+    if stored := stored_baseline(run, "run.json"):
         return [replace(stored, build=run)]
     return [baseline_of(each, folder) for each in distinct_failures([folder.stored_verdict()])]
 

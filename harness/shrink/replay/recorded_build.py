@@ -95,7 +95,8 @@ class Confirmation:
                 if control.is_interrupted:  # counting it only if it had failed already would raise the rate
                     self.series.is_interrupted = True
                     return
-                self.earlier.append(attempt := replace(_finished(records[0]), fingerprint=build))
+                attempt = replace(_finished(records[0]), fingerprint=build)
+                self.earlier.append(attempt)
                 remember([attempt], self.baselines, self._results)
                 has_failed = any(each.is_shown_by(attempt) for each in self._sought)
                 outcome = "failed as before" if has_failed else "did not show the failure"
